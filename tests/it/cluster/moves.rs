@@ -261,7 +261,7 @@ async fn a_throttle_holds_up_no_member_of_the_isr() {
     fill(&cluster, "large", 1).await;
     done(&cluster, "kafka-configs --alter --topic busy --add-config follower.replication.throttled.replicas=*");
     let said = ask(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --dry-run");
-    assert!(said.0 && said.2.contains("large-0 will refuse acks=all"), "{said:?}");
+    assert!(said.0 && said.2.contains("large-0 will reject acks=all"), "{said:?}");
     done(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes");
     // With its first fetch, broker 2 uses up its limit for longer than replica.lag.time.max.ms.
     let (admin, end) = (cluster.admin().await, Instant::now() + TIMEOUT);

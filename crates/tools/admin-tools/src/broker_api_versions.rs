@@ -1,9 +1,9 @@
 //! `kafka-broker-api-versions` prints which requests each broker accepts, and in which versions.
 //!
-//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if a broker cannot be asked, the
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if a broker cannot be queried, the
 //! tool prints an error on standard error and exits with code 1. With that variable it knows only
-//! the APIs and versions of Kafka 4.3. Source:
-//! `BrokerApiVersionsCommand`, `NodeApiVersions.toString`.
+//! the APIs and versions of Kafka 4.3. Source: `BrokerApiVersionsCommand`,
+//! `NodeApiVersions.toString`.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -25,7 +25,7 @@ use serde::Serialize;
 
 pub const TOOL: Tool = Tool { name: "kafka-broker-api-versions", parser: Parser::Jopt, command, run };
 
-/// Health checks run this tool, and count on it to give up as soon as Kafka's tool does.
+/// Health checks run this tool, and rely on it timing out as quickly as Kafka's tool.
 const TIMEOUT_MS: &str = "5000";
 
 fn command() -> Command {
@@ -45,7 +45,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     result.map_err(|error| connect::in_words_of_an_exception(session, error, "listNodes"))
 }
 
-/// One kind of request: the versions that a broker accepts, and the one that these tools can use.
+/// One API: the versions that a broker accepts, and the one that these tools can use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Api {
@@ -102,8 +102,7 @@ impl Api {
         }
     }
 
-    /// Returns in Kafka's words why no version is usable, or `None` for a request that these tools
-    /// do not know.
+    /// Returns Kafka's message for why no version is usable, or `None` for an unknown API.
     fn unusable(&self) -> Option<&'static str> {
         let ours = self.known_version?;
         Some(if self.min_version.is_some_and(|min| ours < min) { "node too new" } else { "node too old" })
@@ -123,8 +122,7 @@ impl std::fmt::Display for Api {
     }
 }
 
-/// Returns the requests that a broker serves, and those client requests that it does not serve,
-/// ordered by key.
+/// Returns the APIs that a broker supports, plus the client APIs that it lacks, ordered by key.
 fn apis(served: BTreeMap<i16, VersionRange>, compat: bool) -> Vec<Api> {
     let for_clients =
         api_key::Api::all().filter(|api| api.on_broker_listener() && known(api.code(), compat).is_some()).map(|api| (api.code(), None));
@@ -172,7 +170,6 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
     Ok(exit)
 }
 
-/// One broker in JSON.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Answer<'a> {
@@ -189,8 +186,7 @@ fn node(broker: &Broker) -> String {
     format!("{}:{} (id: {} rack: {rack} isFenced: false)", broker.host, broker.port, broker.id)
 }
 
-/// Prints one table for all brokers that serve the same requests, so that users see a difference
-/// between brokers.
+/// Prints one table per set of brokers with identical APIs, so that differences stand out.
 fn tables(session: &mut Session, answers: Vec<(Broker, Vec<Api>)>) -> anyhow::Result<()> {
     let mut alike: Vec<(Vec<Broker>, Vec<Api>)> = Vec::new();
     for (broker, apis) in answers {

@@ -30,7 +30,6 @@ use tokio::time::{Instant, sleep};
 
 pub const TOOL: Tool = Tool { name: "kafka-client-compatibility", parser: Parser::Argparse4j, command, run };
 
-/// The topic that the test creates.
 const NEW_TOPIC: &str = "newtopic";
 /// The size of a record that is larger than a fetch.
 const LARGE: usize = 4096;

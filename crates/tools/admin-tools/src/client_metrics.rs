@@ -70,7 +70,7 @@ enum Action {
     List,
 }
 
-/// Returns an error that Kafka's tool reports without its usage.
+/// Returns an argument error, which Kafka's tool reports without its usage text.
 fn refusal(session: &Session, kafkas: &str, ours: &str) -> anyhow::Error {
     if session.compat() { Failure::new(kafkas).into() } else { Usage::new(ours).into() }
 }
@@ -104,8 +104,7 @@ fn check(session: &Session, options: &Options) -> anyhow::Result<Action> {
     }
 }
 
-/// Returns the comma-separated values of a flag. Several commas in a row count as one, as in
-/// Kafka's parser.
+/// Splits a flag's value at commas. Repeated commas count as one, as in Kafka's parser.
 fn items<'a>(options: &'a Options, name: &str) -> Option<Vec<&'a str>> {
     let items = |text: &'a str| {
         let items: Vec<&str> = text.split(',').filter(|item| !item.is_empty()).collect();
@@ -182,8 +181,7 @@ fn in_kafkas_words(error: anyhow::Error) -> String {
     match error.downcast_ref::<ClientError>() {
         _ if connect::is_unresolvable(&error) => connect::NO_ADMIN_CLIENT.to_owned(),
         Some(ClientError::Api(error)) => error.message().to_owned(),
-        // Kafka's tool stops waiting earlier than its client, with an exception that has no
-        // message.
+        // Kafka's tool times out before its client does, with an exception that has no message.
         Some(_) => "null".to_owned(),
         None => one_line(&connect::in_kafkas_words(error)),
     }
@@ -274,7 +272,6 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
     Ok(Exit::SUCCESS)
 }
 
-/// Changes one subscription and reports it.
 async fn change(
     session: &mut Session,
     admin: &Admin,
@@ -319,8 +316,7 @@ async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyh
     if !session.compat() {
         let all = names(session, admin).await?;
         if !all.iter().any(|known| known == name) {
-            // This is only a warning, because scripts that clean up do not care whether there was
-            // anything to delete.
+            // Only a warning, because cleanup scripts do not care whether the subscription existed.
             session.warn(does_not_exist(name, &all));
         } else if !dry_run && !session.confirm(&format!("Delete the subscription '{name}'?"), false)? {
             return Ok(Exit::FAILURE);

@@ -2,10 +2,11 @@
 //! that will not come back.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: it is an error if a broker is too
-//! old for a request, and `unregister` needs `--force` for a broker with a last replica. Beyond
-//! Kafka: `--dry-run`, a question on a terminal before a broker is unregistered, and the commands
-//! that add and remove brokers ([`resize`]), heal and even them out ([`rebalance`], [`balancer`]) or
-//! verify their disks ([`scrub`]). Source: `org.apache.kafka.tools.ClusterTool`.
+//! old for a request, and `unregister` needs `--force` if the broker holds a partition's last
+//! replica. Beyond Kafka: `--dry-run`, a prompt on a terminal before unregistering a broker, and
+//! commands that add and remove brokers ([`resize`]), repair and rebalance the cluster
+//! ([`rebalance`], [`balancer`]) or verify disks ([`scrub`]). Source:
+//! `org.apache.kafka.tools.ClusterTool`.
 
 mod balancer;
 mod plan;
@@ -132,8 +133,7 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let command = COMMANDS.chosen_with_verb(options, &["balancer"])?;
     options.one_kind_of_server()?;
-    // Kafka 4.3 lacks the other commands, and the compatible mode would answer their questions
-    // with yes.
+    // Kafka 4.3 lacks the other commands, and compatibility mode would auto-confirm their prompts.
     if options.is_worded_by_kafka() && !matches!(command, "cluster-id" | "unregister" | "list-endpoints") {
         return Err(Usage(format!("invalid choice: '{command}' (choose from 'cluster-id', 'unregister', 'list-endpoints')")).into());
     }
@@ -173,7 +173,7 @@ fn node_id(options: &Options) -> Result<i32, Usage> {
     options.integer("id", "/-i")?.ok_or_else(|| options.mistake("argument --id/-i is required", "--id is missing"))
 }
 
-/// Reads the brokers of a command that takes several.
+/// Parses `--id` as a list of broker ids.
 fn broker_ids(options: &Options) -> Result<Vec<i32>, Usage> {
     let mut ids: Vec<i32> = Vec::new();
     for text in options.values("id").into_iter().flat_map(|text| text.split(',')) {

@@ -1,4 +1,4 @@
-//! Puts a count before its noun.
+//! Formats a count with a singular or plural noun.
 
 use indicatif::HumanCount;
 

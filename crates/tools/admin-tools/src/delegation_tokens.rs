@@ -56,7 +56,6 @@ fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// What the user asks for.
 #[derive(Debug, PartialEq, Eq)]
 enum Request {
     Create { owner: Option<KafkaPrincipal>, renewers: Vec<KafkaPrincipal>, max_lifetime_ms: i64 },
@@ -158,7 +157,7 @@ impl Request {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     check(session, options)?;
     let request = Request::read(options)?;
-    // Kafka's tool repeats a secret that was typed. One from a file stays there.
+    // Kafka's tool echoes a secret from the command line. A secret from a file is not printed.
     let is_from_file = options.value("hmac")?.is_some_and(|text| text.starts_with('@'));
     let announcement = request.announcement(!is_from_file);
     let mut is_announced = session.format() != Format::Plain;

@@ -9,10 +9,10 @@ use ottla_client::admin::Admin;
 use ottla_log::metadata::features::{FEATURES, Feature, LATEST_METADATA_VERSION, METADATA_VERSION, MetadataVersion, NEW_CLUSTER};
 use serde_json::{Map, Value, json};
 
-/// The metadata.version of a new cluster for which nobody names a release.
+/// The metadata.version of a new cluster when no release is specified.
 pub(crate) const DEFAULT_RELEASE: MetadataVersion = MetadataVersion(NEW_CLUSTER[0].1);
 
-/// The levels that a tool knows. With `KAFKA_CLI_COMPAT` they end where those of Kafka 4.3 do.
+/// The feature levels that a tool knows. `KAFKA_CLI_COMPAT` limits them to those of Kafka 4.3.
 #[derive(Clone, Copy)]
 pub(crate) struct KnownLevels {
     /// The last metadata.version that a release supports.

@@ -126,7 +126,7 @@ fn name_and_any_level(text: &str) -> Result<(String, i16), Failure> {
     }
 }
 
-/// Formats a level as users know it.
+/// Formats a level: metadata.version by its name, other features by number.
 fn level_text(known: KnownLevels, feature: &str, level: i16) -> String {
     match known.name(level) {
         _ if feature != METADATA_VERSION => level.to_string(),
@@ -135,7 +135,6 @@ fn level_text(known: KnownLevels, feature: &str, level: i16) -> String {
     }
 }
 
-/// A feature in JSON.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Described<'a> {
@@ -260,7 +259,6 @@ impl Change {
         }
     }
 
-    /// Returns the message that a feature's level was not changed, with the reason.
     fn failure(&self, feature: &str, reason: &str) -> String {
         let can = if self.dry_run { "Can not" } else { "Could not" };
         format!("{can} {} {}. {reason}", self.command, self.object(feature))

@@ -1,8 +1,8 @@
 //! `kafka-get-offsets` prints the first, the last or another offset of partitions.
 //!
-//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: a text that is the name of a topic
-//! is not read as a pattern ([`select`]), `--time` also accepts dates and times, and the call fails
-//! if the offset of a partition cannot be read. Source: `org.apache.kafka.tools.GetOffsetShell`.
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: the exact name of a topic is not
+//! read as a pattern ([`select`]), `--time` also accepts dates and times, and the call fails if the
+//! offset of a partition cannot be read. Source: `org.apache.kafka.tools.GetOffsetShell`.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -110,14 +110,14 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     })
 }
 
-/// Reads `--time`. If it is a time, prints how the tool has understood it.
+/// Parses `--time`. For a date or time, prints the resolved timestamp.
 fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<OffsetSpec> {
     let asked = options.value("time")?.unwrap_or("latest");
     if let Some((_, _, spec)) = WORDS.iter().find(|(word, number, _)| *word == asked || asked.parse() == Ok(*number)) {
         return Ok(*spec);
     }
     if let Ok(timestamp) = asked.parse::<i64>() {
-        // Kafka's tool takes any number, and this one changes nothing, so a warning is enough.
+        // Kafka's tool accepts any number and this tool is read-only, so a warning is enough.
         if let Some(doubt) = time::other_unit(asked).filter(|_| !session.compat()) {
             session.warn(doubt);
         }
@@ -139,7 +139,6 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
     Ok(OffsetSpec::Timestamp(moment.max(0)))
 }
 
-/// Returns the filters that the arguments describe.
 fn filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
     if let Some(rules) = options.value("topic-partitions")? {
         // Java's `split` drops empty parts at the end too.
@@ -232,7 +231,7 @@ async fn matching(
 fn print(session: &mut Session, mut offsets: Vec<(TopicPartition, ListedOffset)>) -> anyhow::Result<()> {
     match session.format() {
         Format::Plain => {
-            // Kafka sorts partitions by their text, so 10 comes before 2.
+            // Kafka sorts partitions as strings, so 10 comes before 2.
             offsets.shared_sort_by_key(|(partition, _)| partition.to_string());
             for (TopicPartition { topic, partition }, listed) in offsets.iter().filter(|(_, listed)| listed.offset >= 0) {
                 writeln!(session.out, "{topic}:{partition}:{}", listed.offset)?;

@@ -42,10 +42,8 @@ fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// The flags that filter groups.
 const FILTERS: [&str; 5] = ["consumer", "group-type", "protocol", "share", "streams"];
 
-/// The groups to list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Filter {
     type_: Option<GroupType>,
@@ -135,7 +133,7 @@ fn in_kafkas_words(error: &anyhow::Error) -> String {
     }
     match (error.downcast_ref::<ClientError>(), error.downcast_ref::<ConnectError>()) {
         (Some(ClientError::Api(error)), _) => error.message().to_owned(),
-        // Kafka's tool stops waiting, with an exception that has no message.
+        // Kafka's tool times out with an exception that has no message.
         (Some(ClientError::TimedOut { .. } | ClientError::Connect(_)), _) => "null".to_owned(),
         (_, Some(connect)) => connect.kafka_message(),
         _ => one_line(error),
@@ -150,8 +148,7 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
         // Brokers before Kafka 3.8 do not know types, so the filter is applied here.
         session.with_progress("Listing groups", admin.list_groups(&ListGroupsFilter::default())).await
     });
-    // This does not wait for names that are still being resolved, so that Ctrl-C ends the tool
-    // immediately.
+    // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
     runtime.shutdown_background();
     let listed = listed?;
     let mut exit = Exit::SUCCESS;

@@ -1,7 +1,7 @@
-//! Shows in `ps` the class that a server or a long-running tool has in Java.
+//! Makes `ps` show the Java class name of the equivalent Kafka server or long-running tool.
 //!
 //! Process monitors search the command line for the class. The stop scripts of Kafka and Confluent
-//! also want the word `java` there, and take the last word for the server's file. So the command line
+//! also want the word `java` there, and treat the last word as the config file. So the command line
 //! ends with `--java-class CLASS [FILE]`, which `ottla` drops before it reads its arguments.
 
 use std::ffi::{OsStr, OsString};
@@ -19,15 +19,14 @@ const OF_CONFLUENT: [(&str, &str); 3] = [
     ("schema-registry-start", "io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain"),
 ];
 
-/// The ends of the names of the tools that run until they are stopped. The others end too soon to
-/// be worth a second start.
+/// Name suffixes of the tools that run until stopped. The others are too short-lived to re-exec.
 const LONG_RUNNING: [&str; 6] = ["-consumer", "-producer", "-perf-test", "-e2e-latency", "-replica-verification", "-message-copier"];
 
 fn classes() -> impl Iterator<Item = (&'static str, &'static str)> {
     CLASSES.iter().map(|(tool, class, _)| (*tool, *class)).chain(OF_CONFLUENT)
 }
 
-/// Returns the words with which the command line of a tool ends.
+/// Returns the arguments to append to a tool's command line.
 pub(crate) fn words<'a>(tool: &str, file: Option<&'a str>) -> Vec<&'a str> {
     // Confluent's console tools run Kafka's classes.
     let tool = tool.split_once("-console-").map_or_else(|| tool.to_owned(), |(_, kind)| format!("kafka-console-{kind}"));
@@ -42,8 +41,8 @@ pub fn strip(args: &mut Vec<OsString>) -> bool {
     true
 }
 
-/// Starts this process again with its class if the tool runs for long, because safe code cannot
-/// change a command line. If that fails, the tool runs without the class.
+/// Re-executes a long-running tool with its Java class appended, because safe code cannot change
+/// its own command line. If that fails, the tool runs without the class.
 pub fn show(tool: &str, called: &OsStr, args: &[OsString]) {
     let words = words(tool, None);
     if LONG_RUNNING.iter().any(|end| tool.ends_with(end))
@@ -54,8 +53,7 @@ pub fn show(tool: &str, called: &OsStr, args: &[OsString]) {
     }
 }
 
-/// Returns the link through which this program was started, or else its file. The process is named
-/// after it.
+/// Returns the invoked symlink, or else the executable. It determines the process name.
 fn program(called: &OsStr) -> Option<PathBuf> {
     let file = ottla_wire::internal::process::program().ok()?;
     let folders = if called.as_encoded_bytes().contains(&b'/') { ".".into() } else { std::env::var_os("PATH").unwrap_or_default() };

@@ -1,9 +1,8 @@
-//! Reads JSON files that users pass to a tool, which say for example what to delete or to move.
+//! Reads the JSON input files of tools, such as offsets to delete or a reassignment plan.
 //!
-//! The encoding and the line ends do not matter, names may differ in upper and lower case, and
-//! numbers may be in quotes. If a value cannot be understood, or a field is there twice, the file
-//! is refused, and the error names the place. With `KAFKA_CLI_COMPAT` files are read as Kafka's
-//! tools read them, and errors have their words.
+//! Any encoding and line ending works, field names are case-insensitive, and numbers may be quoted.
+//! An invalid value or duplicate field rejects the file, with its location in the error. With
+//! `KAFKA_CLI_COMPAT`, parsing and error messages match Kafka's tools.
 //! Source: `org.apache.kafka.server.util.Json`, `JsonValue`, `DecodeJson`.
 
 use std::fmt;
@@ -15,7 +14,7 @@ use ottla_cli::json_fields::refuse_repeated_fields;
 use ottla_wire::common::{suggest, text, topic_name};
 use serde_json::Value;
 
-/// A value in a file, together with its place.
+/// A JSON value with its location in the file.
 #[derive(Clone, Debug)]
 pub(crate) struct Node<'a> {
     value: &'a Value,
@@ -25,7 +24,6 @@ pub(crate) struct Node<'a> {
     is_compat: bool,
 }
 
-/// Reads a file that contains one JSON value.
 pub(crate) fn read(path: &str, is_compat: bool) -> Result<Value, Failure> {
     let bytes = std::fs::read(path).map_err(|error| match is_compat {
         true => Failure::new(format!("Unable to read file {path}")),
@@ -39,8 +37,7 @@ pub(crate) fn read(path: &str, is_compat: bool) -> Result<Value, Failure> {
     parse(&text::decode(&bytes)).map_err(|failure| Failure { message: format!("{path}: {}", failure.message), ..failure })
 }
 
-/// Does the same as [`read`]. If the text is not JSON, the error has Jackson's message, as in some
-/// of Kafka's tools.
+/// Like [`read`], but invalid JSON gets Jackson's error message, as in some of Kafka's tools.
 pub(crate) fn read_explained(path: &str, is_compat: bool) -> Result<Value, Failure> {
     read(path, is_compat).map_err(|failure| match std::fs::read_to_string(path) {
         Ok(text) if is_compat && failure.message == NOT_JSON => Failure::new(jacksons_message(&text)),
@@ -50,7 +47,7 @@ pub(crate) fn read_explained(path: &str, is_compat: bool) -> Result<Value, Failu
 
 const NOT_JSON: &str = "The input string is not a valid JSON";
 
-/// Returns Jackson's message for an empty text, or for a word that does not exist in JSON.
+/// Returns Jackson's error message for empty input or an unrecognized token.
 fn jacksons_message(text: &str) -> String {
     if text.is_empty() {
         return "The input string shouldn't be empty\n at [Source: UNKNOWN; byte offset: #UNKNOWN]".to_owned();
@@ -102,7 +99,7 @@ impl<'a> Node<'a> {
         Node { value, at, ..*self }
     }
 
-    /// Returns an error about this value, in Kafka's words, or in ours with the place in front.
+    /// Returns an error about this value: Kafka's message, or ours prefixed with the location.
     pub(crate) fn refuse(&self, kafkas: impl Into<String>, ours: impl fmt::Display) -> Failure {
         let file = self.file;
         Failure::new(match self.at.as_str() {
@@ -158,7 +155,8 @@ impl<'a> Node<'a> {
         self.list_of("JSON array")
     }
 
-    /// Returns the items of a list of numbers or texts, for which Kafka has another error message.
+    /// Returns the items of a list of numbers or strings, for which Kafka has another error
+    /// message.
     pub(crate) fn list(&self) -> Result<Vec<Node<'a>>, Failure> {
         self.list_of("`JSON array` value")
     }
@@ -172,8 +170,7 @@ impl<'a> Node<'a> {
         self.value.as_str().map(str::to_owned).ok_or_else(|| self.is_not("`String` value", "a text"))
     }
 
-    /// Returns a text that can be the name of a topic. Kafka's tools leave that check to the
-    /// broker.
+    /// Returns the value as a valid topic name. Kafka's tools leave that check to the broker.
     pub(crate) fn topic(&self) -> Result<String, Failure> {
         let name = self.text()?;
         if self.is_compat || topic_name::validate(&name).is_ok() {
@@ -201,7 +198,6 @@ mod tests {
 
     const KNOWN: [&str; 2] = ["partition", "log_dirs"];
 
-    /// Parses a text and returns its field `partition` as a number.
     fn partition(text: &str, is_compat: bool) -> Result<i32, String> {
         let value = parse(text).map_err(|failure| failure.to_string())?;
         let root = Node::root(&value, "f", is_compat);

@@ -1,7 +1,7 @@
-//! Tells the topics and groups that the brokers or a service keep for themselves from the user's.
+//! Identifies the internal topics and groups of the brokers, the registry, Connect and SQL.
 //!
-//! Connect and the registry take any names for their topics. So lists go by the usual names, and
-//! changes and secrets also go by the form of the records.
+//! Connect's and the registry's topic names are configurable. Listings rely on the usual names;
+//! checks before changes and for secrets also inspect the record format.
 
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
@@ -10,12 +10,12 @@ use ottla_client::{ClientError, TopicPartition};
 use ottla_wire::internal::connect_records;
 use serde_json::value::RawValue;
 
-/// Connect's topics have at most 25 partitions, unless somebody has chosen more.
+/// Connect's topics have at most 25 partitions by default.
 pub const SAMPLED_PARTITIONS: usize = 25;
 pub const SAMPLED_RECORDS: usize = 200;
 pub const SAMPLED_BYTES: usize = 64 << 10;
 
-/// Who keeps state in a topic.
+/// The service that stores its state in an internal topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keeper {
     Brokers,
@@ -27,7 +27,7 @@ pub enum Keeper {
     SqlQueries,
 }
 
-/// The last words in the names of Connect's three topics.
+/// The name suffixes of Connect's three internal topics.
 pub const CONNECT: [(Keeper, [&str; 2]); 3] = [
     (Keeper::ConnectConfigs, ["configs", "config"]),
     (Keeper::ConnectOffsets, ["offsets", "offset"]),
@@ -44,9 +44,9 @@ pub fn is_of_service(protocol: &str) -> bool {
 }
 
 impl Keeper {
-    /// Returns who keeps a topic, by its name or else by its first records.
+    /// Returns the owner of an internal topic, detected by name or else by its first records.
     pub async fn of(admin: &Admin, topic: &str) -> Result<Option<Keeper>, ClientError> {
-        // Connect's topics are known by each other's names.
+        // A Connect topic is recognized by name only if the other two exist.
         let needs_others = Keeper::by_name(topic, &|_| true) != Keeper::by_name(topic, &|_| false);
         let others = if needs_others { admin.list_topics().await? } else { Vec::new() };
         Ok(match Keeper::by_name(topic, &|name| others.iter().any(|other| other.name == name)) {
@@ -55,7 +55,7 @@ impl Keeper {
         })
     }
 
-    /// Returns the keeper that the first records of a topic show, if the user may read them.
+    /// Detects the owner from the topic's first records, if the user may read them.
     async fn by_content(admin: &Admin, name: &str) -> Option<Keeper> {
         admin.cluster().expire_topic(name);
         let topic = admin.cluster().topic(name, AutoCreate::Never).await.ok()?;
@@ -84,7 +84,7 @@ impl Keeper {
         None
     }
 
-    /// `exists` tells whether the cluster has a topic.
+    /// Detects the owner from the topic's name. `exists` checks whether the cluster has a topic.
     pub fn by_name(topic: &str, exists: &dyn Fn(&str) -> bool) -> Option<Keeper> {
         match topic {
             "__consumer_offsets" | "__transaction_state" | "__share_group_state" | "__remote_log_metadata" | "__remote_log_owner" => {
@@ -107,7 +107,8 @@ impl Keeper {
         }
     }
 
-    /// Returns the service that writes such records. A search calls this for each, so the key decides first.
+    /// Detects the owner from one record. Searches call this per record, so the key is tested
+    /// first.
     pub fn by_record(key: &[u8], value: &[u8]) -> Option<Keeper> {
         if connect_records::config(key, value).is_some() || connect_records::session_key_algorithm(key, value).is_some() {
             Some(Keeper::ConnectConfigs)
@@ -133,7 +134,7 @@ impl Keeper {
         }
     }
 
-    /// Returns what to say before a change of the topic, as a clause.
+    /// Returns the warning to show before the topic is changed, as a clause.
     pub fn warning(self, topic: &str) -> String {
         format!("{}. If the records of '{topic}' are lost or wrong, {}", self.purpose(), self.risk())
     }

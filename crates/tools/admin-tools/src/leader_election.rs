@@ -60,7 +60,6 @@ fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// The partitions that the user has selected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Scope {
     All,
@@ -208,7 +207,7 @@ fn joined<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Strin
     partitions.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the partitions by name, or `None` for all.
+/// Resolves the scope to a list of partitions, or `None` for all.
 async fn partitions(admin: &Admin, scope: Scope) -> Result<Option<Vec<TopicPartition>>, ClientError> {
     Ok(match scope {
         Scope::All => None,
@@ -332,8 +331,7 @@ pub fn outlook(election_type: ElectionType, info: &TopicPartitionInfo) -> Option
     }
 }
 
-/// Prints for which partitions there would be an election, and sends no request that changes
-/// anything.
+/// Prints which partitions would have an election, without changing anything.
 async fn preview(
     session: &mut Session,
     admin: &Admin,

@@ -1,6 +1,5 @@
-//! Kafka's administrative tools, such as `kafka-topics` and `kafka-consumer-groups`, and the code that
-//! they share. Each tool's module has a `TOOL`, which `ottla-tools` lists and runs. The invariants of
-//! that crate hold here too.
+//! Kafka's admin tools, such as `kafka-topics` and `kafka-consumer-groups`, and their shared code.
+//! Each tool's module exports a `TOOL`, which `ottla-tools` runs. That crate's invariants apply.
 
 pub mod acls;
 pub mod broker_api_versions;

@@ -1,9 +1,9 @@
 //! `kafka-log-dirs` shows how much data the brokers store in each of their directories.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: `--describe` is optional, the call
-//! fails if no directory has a requested topic, and if a broker is down or silent, the others are
-//! still shown. On a terminal there are tables with totals. `--output json` prints Kafka's document
-//! without the lines before it, and adds the size of each directory's volume. Source:
+//! fails if no directory has a requested topic, and if a broker is down or unresponsive, the others
+//! are still shown. On a terminal there are tables with totals. `--output json` prints Kafka's
+//! document without the lines before it, and adds the size of each directory's volume. Source:
 //! `org.apache.kafka.tools.LogDirsCommand`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +79,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             let text = format!("The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}");
             return Err(Failure::new(format!("ERROR: {text}")).into());
         }
-        // A broker that is down ends the call only if no other one was asked for.
+        // An offline broker is fatal only if it is the only one requested.
         unknown.iter().filter(|id| !registered.is_down(**id) || wanted.len() == 1).try_for_each(|id| registered.check(*id))?;
         for failure in unknown.iter().filter_map(|id| registered.check(*id).err()) {
             session.report(&failure.into());
@@ -123,8 +123,7 @@ fn has_topic(brokers: &Brokers, topic: &str) -> bool {
     brokers.values().flat_map(BTreeMap::values).any(|directory| directory.replicas.keys().any(|partition| partition.topic == topic))
 }
 
-/// Returns the answers, and reports the brokers that did not answer. In the compatible mode one
-/// such broker ends the call.
+/// Returns the successful results and reports failed brokers, which compatibility mode makes fatal.
 fn answered(session: &mut Session, results: Results<i32, BTreeMap<String, LogDirDescription>>) -> anyhow::Result<(Brokers, Exit)> {
     let mut brokers = Brokers::new();
     let mut exit = Exit::SUCCESS;
@@ -140,8 +139,7 @@ fn answered(session: &mut Session, results: Results<i32, BTreeMap<String, LogDir
     Ok((brokers, exit))
 }
 
-/// Returns Kafka's document. Its fields have the order of Java's hash map. `is_extended` adds our
-/// own fields.
+/// Returns Kafka's JSON, with fields in Java's `HashMap` order. `is_extended` adds ottla's fields.
 fn document(brokers: &Brokers, topics: &BTreeSet<&str>, is_extended: bool) -> Value {
     let directory = |(path, directory): (&String, &LogDirDescription)| {
         let shown = directory.replicas.iter().filter(|(partition, _)| topics.is_empty() || topics.contains(partition.topic.as_str()));
@@ -170,12 +168,10 @@ fn document(brokers: &Brokers, topics: &BTreeSet<&str>, is_extended: bool) -> Va
     json!({"brokers": brokers.iter().map(broker).collect::<Vec<Value>>(), "version": 1})
 }
 
-/// Formats a number of bytes for people.
 fn size(bytes: i64) -> String {
     HumanBytes(bytes.max(0).unsigned_abs()).to_string()
 }
 
-/// The totals of several replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Total {
     replicas: usize,

@@ -1,7 +1,7 @@
-//! The changes after which the brokers delete records, or a service loses its state. The console
-//! asks for a name before them, and the short commands ask on a terminal.
+//! Detects changes that make brokers delete records or a service lose state. The console requires
+//! typing a name to confirm them, and the short commands prompt on a terminal.
 //!
-//! Invariant: a script and Kafka's forms get no question from here, and send no further request.
+//! Invariant: scripts and Kafka-style invocations get no prompt, and send no extra requests.
 
 use ottla_cli::args::Options;
 use ottla_cli::session::Session;
@@ -17,8 +17,8 @@ fn deletes_more(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
     let is_on = |value: Option<&str>| value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let has = |list: Option<&str>, item: &str| list.is_some_and(|list| list.split(',').any(|it| it.trim() == item));
     match name.trim_start_matches("log.").trim_start_matches("cleaner.") {
-        // The default that a removed value uncovers may be lower, and the configs of all brokers
-        // lack the value that a broker has from its file.
+        // Removing a value may expose a lower default, and the cluster-wide broker configs do not
+        // include a broker's static value.
         "retention.ms" | "retention.bytes" | "delete.retention.ms" | "min.compaction.lag.ms" | "max.compaction.lag.ms" => {
             limit(new) < limit(old).or(Some(i64::MAX))
         }
@@ -30,21 +30,21 @@ fn deletes_more(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
     }
 }
 
-/// Returns the warning about a config's new value as a clause, if it may cost records. `old` is
+/// Returns the warning about a config's new value as a clause, if it may delete records. `old` is
 /// `None` if it is not known, and `new` if the value is removed.
 pub fn config_loss(name: &str, old: Option<&str>, new: Option<&str>) -> Option<String> {
-    // Nobody means less than a second, so the unit was probably forgotten.
+    // A value below one second probably lacks its unit.
     let count = new.and_then(|new| new.trim().parse::<u16>().ok()).filter(|count| name.ends_with(".ms") && (1..1000).contains(count));
     let unit = count.map(|count| format!("; {count} is in milliseconds, and {count}d would be in days")).unwrap_or_default();
     deletes_more(name, old, new).then(|| format!("with the new {name} the brokers may delete records that they keep now{unit}"))
 }
 
-/// Returns whether this is a short command whose user can answer a question.
+/// Returns whether this is a short command that can prompt the user.
 pub(crate) fn asks(session: &Session, options: &Options) -> bool {
     options.is_short() && session.terminals.stdin && session.terminals.stderr && !options.has("yes") && !options.has("dry-run")
 }
 
-/// Warns of each topic that a service keeps, and returns whether there is one.
+/// Warns about each internal topic of a service, and returns whether there is one.
 pub(crate) async fn warn_of_keepers(session: &mut Session, admin: &Admin, topics: &[String]) -> anyhow::Result<bool> {
     let mut has_warned = false;
     for topic in topics {
@@ -56,8 +56,7 @@ pub(crate) async fn warn_of_keepers(session: &mut Session, admin: &Admin, topics
     Ok(has_warned)
 }
 
-/// Says what a change of topics or brokers may cost, and asks if it may cost anything. Returns
-/// whether to go on.
+/// Warns and prompts if a topic or broker config change may lose data. Returns whether to proceed.
 pub(crate) async fn confirm(
     session: &mut Session,
     admin: &Admin,
@@ -76,7 +75,7 @@ pub(crate) async fn confirm(
             (ConfigResourceType::Broker, id) => (format!("broker {id}"), false),
             _ => continue,
         };
-        // Taking an item from a list, such as a policy, deletes nothing.
+        // Removing an item from a list, such as `cleanup.policy`, deletes nothing.
         for change in changes.iter().filter(|change| change.type_ != AlterConfigOpType::Subtract) {
             let old = entries.iter().flatten().find(|entry| entry.name == change.name).and_then(|entry| entry.value.as_deref());
             if let Some(loss) = config_loss(&change.name, old, change.value.as_deref()) {

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_wire::common::topic_partition::TopicPartition;
 
-/// The number of ticks over which rates are averaged, so that one slow answer does not distort
-/// them.
+/// The number of samples to average, so that one slow response does not distort the rate.
 const WINDOW: usize = 5;
 
 /// The offsets of partitions at one moment.

@@ -72,7 +72,7 @@ const GONE: &[(&str, &str)] = &[
     ("SimpleConsumerShell", "use kafka-console-consumer --partition N --offset N"),
 ];
 
-/// The beginnings of Java's options that only tune the virtual machine or its logging.
+/// Prefixes of JVM options that only tune the VM or its logging, and are ignored.
 const WITHOUT_EFFECT: [&str; 4] = ["-X", "-Dlog4j", "-Dkafka.logs.dir=", "-Dcom.sun.management.jmxremote"];
 
 fn command() -> Command {
@@ -87,7 +87,7 @@ fn run(_: &mut Session, _: &Options) -> anyhow::Result<Exit> {
     Err(Usage::new("specify a class, such as org.apache.kafka.tools.GetOffsetShell, followed by its options").into())
 }
 
-/// Returns the name of the tool that the words ask for, and its arguments. Returns `None` if they
+/// Returns the name of the tool for the class in `words`, and its arguments. Returns `None` if they
 /// do not begin with a class, as with `--help`.
 pub fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Result<Option<(&'static str, Vec<OsString>)>> {
     let mut words: VecDeque<OsString> = words.iter().cloned().collect();
@@ -100,7 +100,7 @@ pub fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Result<Opti
             "-loggc" => {}
             "-name" => drop(words.pop_front()),
             option if WITHOUT_EFFECT.iter().any(|start| option.starts_with(start)) => {}
-            // Such a property can hold a login or a trust store, so it must not be dropped.
+            // A system property can hold credentials or a trust store, so do not ignore it.
             option if option.starts_with("-D") => {
                 let name = option.split('=').next().unwrap_or_default();
                 return Err(Usage(format!("{name} is a JVM option; put client settings in a --command-config file")).into());

@@ -1,9 +1,8 @@
-//! Lends the whole terminal to a command: opens a separate screen, and reads keys without waiting
-//! for Enter. `ottla browse` and `--watch` use it.
+//! Full-screen terminal mode for `ottla browse` and `--watch`: alternate screen and key input.
 //!
-//! Invariant: the terminal is restored when the [`Screen`] is dropped, before the message of a panic
-//! on any thread, while Ctrl-Z has stopped the process, and while a login's command runs. The caller
-//! listens for the signals that end it, so that it drops the screen then too.
+//! Invariant: the terminal is restored when the [`Screen`] is dropped, before a panic message on
+//! any thread, while Ctrl-Z suspends the process, and while a credential command runs. The caller
+//! must handle termination signals, so that it drops the screen then too.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,11 +21,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Interval, MissedTickBehavior};
 
-/// What happened at the terminal.
 pub enum Event {
     Key(KeyEvent),
     Pasted(String),
-    /// The screen may show anything, because it has another size or the process was stopped.
+    /// The screen must be redrawn, because it was resized or the process was suspended.
     Spoiled,
     /// The command must end with this code.
     Ended(Exit),
@@ -36,16 +34,15 @@ pub enum Event {
 const PANICKED: Exit = Exit(101);
 const QUIT: Exit = Exit(131);
 
-/// The state of the process's terminal.
 enum State {
     Normal,
-    /// Has the original settings of standard input, if that is a terminal.
+    /// Full-screen mode, with the original settings of standard input if that is a terminal.
     Lent(Option<Termios>),
 }
 
 static STATE: Mutex<State> = Mutex::new(State::Normal);
 static PANIC: Notify = Notify::const_new();
-/// The number of logins' commands that are running. The terminal is theirs.
+/// The number of running credential commands, which have exclusive use of the terminal.
 static COMMANDS: AtomicUsize = AtomicUsize::new(0);
 static COMMAND_ENDED: Notify = Notify::const_new();
 /// Locked while a key may be read, which is for [`READ_FOR`] at a time.
@@ -62,7 +59,7 @@ pub struct Screen {
     stops: Signal,
     continues: Signal,
     quits: Signal,
-    /// Whether the process has been continued, and has not got the terminal back yet.
+    /// Whether the process received SIGCONT but is not in the foreground yet.
     awaits_foreground: bool,
     looks: Interval,
 }
@@ -94,7 +91,7 @@ impl Screen {
         };
         lend()?;
         if io::stdin().is_terminal() {
-            // These need threads, because their calls cannot be cancelled. They end with the process.
+            // These blocking calls cannot be cancelled, so they run on detached threads.
             let keys = sender.clone();
             std::thread::Builder::new().name("keys".to_owned()).spawn(move || read_keys(&keys))?;
             std::thread::Builder::new().name("hang-up".to_owned()).spawn(move || await_hang_up(&sender))?;
@@ -113,8 +110,8 @@ impl Screen {
                 _ = self.continues.recv() => self.awaits_foreground = true,
                 () = COMMAND_ENDED.notified() => self.awaits_foreground = true,
                 _ = self.looks.tick(), if self.awaits_foreground => {
-                    // After `bg` or `kill` the terminal belongs to the shell, whose `fg` sends no
-                    // signal to a job that runs.
+                    // After `bg` or `kill` the shell owns the terminal, and `fg` does not signal a
+                    // running job.
                     self.awaits_foreground = termios::tcgetpgrp(io::stdout()).is_ok_and(|group| group != process::getpgrp());
                     if !self.awaits_foreground {
                         return if lend().is_ok() { Event::Spoiled } else { Event::Ended(HUNG_UP) };
@@ -137,7 +134,7 @@ impl Screen {
         matches!(*state(), State::Lent(_))
     }
 
-    /// Sends codes that the terminal obeys. The caller must have escaped all text in them.
+    /// Writes raw terminal escape sequences. The caller must have escaped all text in them.
     pub fn write(&self, codes: &[u8]) -> io::Result<()> {
         // The lock keeps a panic on another thread from restoring the terminal in between.
         let state = state();
@@ -185,8 +182,8 @@ fn restore() {
     }
 }
 
-/// Leaves the terminal to a login's command, which may ask for a passphrase. Otherwise the screen
-/// would take some of its letters for keys, and show them.
+/// Hands the terminal to a credential command, which may prompt for a passphrase. Otherwise the
+/// screen would read some of its characters as key presses, and show them.
 fn step_aside(command: &dyn Fn()) {
     COMMANDS.fetch_add(1, Ordering::SeqCst);
     drop(READING.lock());
@@ -197,7 +194,7 @@ fn step_aside(command: &dyn Fn()) {
         let _ = writeln!(io::stdout(), "Running the login's command…");
     }
     command();
-    // A command that was ended at its prompt leaves the echo off, and half a passphrase unread.
+    // A command killed at its prompt leaves echo off, and a partial passphrase unread.
     if let Some(settings) = settings {
         let _ = termios::tcsetattr(io::stdin(), OptionalActions::Flush, &settings);
     }
@@ -207,7 +204,7 @@ fn step_aside(command: &dyn Fn()) {
 
 /// Stops the process as Ctrl-Z usually does.
 fn stop() {
-    // In the session's first process group, as under `ssh -t`, no shell could continue the process.
+    // A session leader's process group, as under `ssh -t`, has no shell to resume it.
     if process::getsid(None).is_ok_and(|session| session != process::getpgrp()) {
         restore();
         let _ = process::kill_process(process::getpid(), Number::STOP);
@@ -228,7 +225,7 @@ fn read_keys(events: &mpsc::Sender<Event>) {
     }
 }
 
-/// Returns `None` after a while without input, and reads nothing while a login's command runs.
+/// Polls for input, returning `None` on timeout. Reads nothing while a credential command runs.
 fn next_input() -> io::Result<Option<event::Event>> {
     let reading = READING.lock();
     if COMMANDS.load(Ordering::SeqCst) > 0 {
@@ -262,7 +259,7 @@ mod tests {
 
     const IN_CHILD: &str = "OTTLA_TEST_ON_TERMINAL";
 
-    /// The test starts itself again on a terminal, because a screen takes that of its process.
+    /// The test re-executes itself on a pseudo-terminal, because `Screen` uses the process's own.
     #[test]
     fn a_panic_on_another_thread_restores_the_terminal_first_and_ends_the_command() {
         if std::env::var_os(IN_CHILD).is_some() {
@@ -283,7 +280,7 @@ mod tests {
         let mut child = command.spawn().unwrap();
         drop(command);
         let (mut outside, mut shown) = (File::from(outside), Vec::new());
-        // Linux reports the end as an error.
+        // Linux reports EOF on a pseudo-terminal as an error.
         let _ = outside.read_to_end(&mut shown);
         let shown = String::from_utf8_lossy(&shown);
         assert!(child.wait().unwrap().success(), "{shown}");

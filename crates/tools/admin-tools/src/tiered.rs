@@ -1,4 +1,4 @@
-//! The sizes of partitions. For a tiered one, DescribeLogDirs counts only the part on the disk.
+//! Partition sizes including tiered storage. DescribeLogDirs counts only the local part.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::DescribeLogDirsRequest;
 use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
-/// Returns the sizes that the leaders tell. Apache Kafka tells none.
+/// Returns the tiered storage sizes that the leaders report. Apache Kafka reports none.
 pub async fn tier_sizes(admin: &Admin, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, Sizes> {
     let mut sizes = BTreeMap::new();
     if partitions.is_empty() {
@@ -30,8 +30,7 @@ pub async fn tier_sizes(admin: &Admin, partitions: &[TopicPartition]) -> BTreeMa
     sizes
 }
 
-/// Returns the size of each partition on its leader. A user without the right to describe the
-/// cluster gets none.
+/// Returns each partition's size on its leader. Empty without Describe permission on the cluster.
 pub async fn partition_sizes(admin: &Admin, led: &[(TopicPartition, i32)]) -> BTreeMap<TopicPartition, i64> {
     let brokers: BTreeSet<i32> = led.iter().map(|(_, leader)| *leader).collect_set();
     let partitions: Vec<TopicPartition> = led.iter().map(|(partition, _)| partition.clone()).collect();
@@ -45,10 +44,10 @@ pub async fn partition_sizes(admin: &Admin, led: &[(TopicPartition, i32)]) -> BT
     sizes
 }
 
-/// Turns sizes on disk into those of whole partitions, and removes the ones that are not known.
+/// Adds the remote bytes to local sizes, and removes partitions whose total is unknown.
 pub async fn add_remote_bytes(admin: &Admin, sizes: &mut BTreeMap<TopicPartition, i64>) {
     let specs = |spec| sizes.keys().map(|partition| (partition.clone(), spec)).collect_map();
-    // In this order, retention cannot make a plain partition look tiered.
+    // Querying in this order ensures that retention cannot make a local partition look tiered.
     let local_starts = admin.list_offsets(&specs(OffsetSpec::EarliestLocal), IsolationLevel::ReadUncommitted).await;
     let starts = admin.list_offsets(&specs(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await;
     let mut partly_remote = Vec::new();

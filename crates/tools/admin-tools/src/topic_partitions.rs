@@ -18,7 +18,6 @@ const TOO_MANY: usize = 1_000_000;
 pub(crate) struct Partitions(Vec<Range<i32>>);
 
 impl Partitions {
-    /// Returns all partitions of a topic.
     pub(crate) fn all() -> Partitions {
         Partitions::from(0..i32::MAX)
     }
@@ -33,8 +32,7 @@ impl Partitions {
         self.0.iter().any(|range| range.contains(&partition))
     }
 
-    /// Returns the first number that was named although a topic with `count` partitions does not
-    /// have it.
+    /// Returns the first selected partition that a topic with `count` partitions does not have.
     pub(crate) fn first_missing(&self, count: i32) -> Option<i32> {
         let is_missing = |range: &&Range<i32>| match range.end {
             i32::MAX => range.start >= count.max(1),
@@ -57,8 +55,7 @@ impl From<Range<i32>> for Partitions {
     }
 }
 
-/// Parses `3`, `0-3`, `5-`, `-3`, or an empty text, which means all. The last number of a range is
-/// not included.
+/// Parses `3`, `0-3`, `5-`, `-3`, or an empty string for all. The end of a range is exclusive.
 pub(crate) fn range(text: &str) -> Option<Range<i32>> {
     // Java would accept a sign here, but Kafka's regular expression does not.
     let number = |text: &str| if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse::<i32>().ok() } else { None };

@@ -1,18 +1,16 @@
 //! Parses and formats durations and sizes with units, as in `retention.ms=7d`.
 //!
-//! The end of a config's name says in which unit it counts. Plain numbers are not changed. Values
-//! that cannot be understood are not changed either, and the cluster refuses them.
+//! A config's unit follows from the suffix of its name. Plain numbers are left unchanged. So are
+//! unparsable values, which the cluster then rejects.
 
 use ottla_cli::exit::Failure;
 use ottla_cli::time;
 
-/// The ends of the names of configs that contain a time, with the number of milliseconds in their
-/// unit.
+/// Name suffixes of duration configs, each with its unit in milliseconds.
 const TIMES: [(&str, i64); 4] = [(".ms", 1), (".seconds", 1000), (".minutes", 60_000), (".hours", 3_600_000)];
-/// The ends of the names of configs that contain bytes or bytes per second.
+/// Name suffixes of configs in bytes or bytes per second.
 const SIZES: [&str; 4] = [".bytes", "_byte_rate", ".throttled.rate", ".bytes.per.second"];
-/// The suffixes of sizes with the power of 1024 that they mean, because Kafka's defaults are
-/// multiples of such powers too.
+/// Size suffixes with their power of 1024. Kafka's defaults use binary multiples too.
 const SUFFIXES: [(&str, u32); 12] =
     [("k", 1), ("ki", 1), ("kib", 1), ("m", 2), ("mi", 2), ("mib", 2), ("g", 3), ("gi", 3), ("gib", 3), ("t", 4), ("ti", 4), ("tib", 4)];
 

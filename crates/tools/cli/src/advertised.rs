@@ -5,7 +5,7 @@ use ottla_wire::common::inert::shell_word;
 
 /// The flag that maps the advertised addresses of a tool's cluster.
 pub const FLAG: &str = "connect-to";
-/// The same for the target cluster of `ottla copy`.
+/// The address mapping flag for the target cluster of `ottla copy`.
 pub const TARGET_FLAG: &str = "to-connect-to";
 
 /// Returns the cause and the next step. `flag` is [`FLAG`] or [`TARGET_FLAG`].

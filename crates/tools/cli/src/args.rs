@@ -13,9 +13,9 @@
 //! - a single-valued flag that is given twice is an error only when the tool reads its value.
 //!
 //! Beyond Kafka: users may shorten a name as long as it stays unambiguous, and `--execute=false` is
-//! refused instead of read as `--execute`. The parser also understands flags of earlier releases
-//! (`former`), and the dashes and quotes of web pages (`pasted`). The short commands also have flags
-//! of one letter (`letters`).
+//! rejected instead of read as `--execute`. The parser also understands flags of earlier releases
+//! (`former`), and the dashes and quotes of web pages (`pasted`). The short commands also have
+//! flags of one letter (`letters`).
 
 mod commands;
 mod connection;
@@ -50,19 +50,17 @@ pub fn flag(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue).overrides_with(name).help(help)
 }
 
-/// Defines a flag that needs a value. All repeated values are kept; the code that reads them
-/// decides whether it accepts more than one.
+/// Defines a flag that needs a value. Repeated values are kept, for the caller to accept or reject.
 pub fn value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::Append).num_args(1).allow_hyphen_values(true).value_name(value_name).help(help)
 }
 
-/// Defines a flag with an optional value.
 pub fn optional_value(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
     value(name, value_name, help).num_args(0..=1).require_equals(true).default_missing_value("")
 }
 
-/// Defines a flag that takes all words up to the next flag, at least one, as argparse4j's
-/// `nargs("+")` does.
+/// Defines a flag that takes one or more values up to the next flag, like argparse4j's
+/// `nargs("+")`.
 pub fn values(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
     value(name, value_name, help).num_args(1..).require_equals(true)
 }
@@ -72,7 +70,7 @@ pub fn file(name: &'static str, help: &'static str) -> Arg {
     value(name, "FILE", help).value_hint(ValueHint::FilePath)
 }
 
-/// The largest width of a help, because longer lines are hard to read.
+/// The maximum width of help text, because longer lines are hard to read.
 pub(crate) const HELP_COLUMNS: usize = 110;
 
 /// Defines a command without arguments. [`with_general_args`] completes the definition.
@@ -155,14 +153,12 @@ pub fn bootstrap_controller() -> Arg {
         .value_hint(ValueHint::Other)
 }
 
-/// Defines the former name that a tool had for `--command-config`. It still works and prints a
-/// notice.
+/// Defines a tool's deprecated name for `--command-config`. It still works and prints a notice.
 pub fn former_command_config(long: &'static str) -> Arg {
     file(FORMER_COMMAND_CONFIG, "Deprecated alias for --command-config").long(long).hide(true)
 }
 
-/// The id of the argument that [`former_command_config`] defines, whatever its name on the command
-/// line is.
+/// The clap id of [`former_command_config`], whatever its name on the command line.
 pub const FORMER_COMMAND_CONFIG: &str = "former-command-config";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -198,14 +194,14 @@ pub fn listed(names: impl IntoIterator<Item = impl Into<String>>, last: &str) ->
 /// Returns the definitions of all tools except the one with this name.
 pub type OtherTools = fn(&str) -> Vec<Command>;
 
-/// The parsed arguments of one call.
+/// The parsed arguments of one invocation.
 #[derive(Clone, Debug)]
 pub struct Options {
     matches: ArgMatches,
     stray: Vec<String>,
-    /// The stray words that follow a flag, each with the place of that flag in `given`.
+    /// The non-option arguments that follow a flag, each with that flag's index in `given`.
     stray_after: Vec<(usize, String)>,
-    /// The flags that were typed before the first stray word.
+    /// The flags before the first non-option argument.
     leading: Vec<String>,
     notices: Vec<String>,
     /// The names on the command line of those flags whose id is different.
@@ -218,14 +214,12 @@ pub struct Options {
 }
 
 impl Options {
-    /// Parses the words after the tool's name. `strict` applies only Kafka's rules and uses Kafka's
-    /// messages.
+    /// Parses the arguments after the tool's name. `strict` uses only Kafka's rules and messages.
     pub fn parse(command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
         Options::parse_among(|_| Vec::new(), command, args, strict)
     }
 
-    /// Does the same as [`Options::parse`]. The error for an unknown option names the other tools
-    /// that have it.
+    /// Like [`Options::parse`], but the error for an unknown option names other tools that have it.
     pub fn parse_among(other_tools: OtherTools, command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
         let mut rewritten = rewrite(&command, args, strict, other_tools)?;
         if !strict {
@@ -234,8 +228,8 @@ impl Options {
         Options::of_rewritten(command, rewritten, args, strict)?.check_mappings()
     }
 
-    /// Returns the options of a tool for those of a short command. `words` are `--name` and
-    /// `--name=value`, and their values are taken as they are.
+    /// Builds the underlying tool's options from a short command's. `words` are `--name` and
+    /// `--name=value`, and their values are used verbatim.
     pub fn translated(&self, command: Command, words: Vec<String>) -> Result<Options, Usage> {
         let rewritten = Rewritten { words, notices: self.notices.clone(), ..Rewritten::default() };
         Ok(Options { is_short: true, ..Options::of_rewritten(command, rewritten, &self.typed, false)? })
@@ -271,35 +265,32 @@ impl Options {
         self
     }
 
-    /// Returns whether error messages use Kafka's words.
     pub fn is_worded_by_kafka(&self) -> bool {
         self.in_kafkas_words
     }
 
-    /// Returns the words as the user typed them.
+    /// Returns the original command-line arguments.
     pub fn typed(&self) -> &[String] {
         &self.typed
     }
 
-    /// Returns the name and value of every occurrence of these flags, in the order in which they
-    /// were given.
+    /// Returns the name and value of every occurrence of these flags, in command-line order.
     pub fn occurrences(&self, names: &[&str]) -> Vec<(&str, &str)> {
         let words = self.given.iter().map(|word| word.trim_start_matches('-'));
         words.map(|word| word.split_once('=').unwrap_or((word, ""))).filter(|(name, _)| names.contains(name)).collect()
     }
 
-    /// Returns the words that belong to no flag.
+    /// Returns the non-option arguments.
     pub fn stray(&self) -> &[String] {
         &self.stray
     }
 
-    /// Returns notices for the user about flags that were read as other flags.
+    /// Returns notices about reinterpreted flags, such as renamed ones.
     pub fn notices(&self) -> &[String] {
         &self.notices
     }
 
-    /// Returns an error about the arguments, in Kafka's words in the compatible mode and otherwise
-    /// in ours.
+    /// Returns a usage error with Kafka's message in compatibility mode, and otherwise with ours.
     pub fn mistake(&self, kafkas: impl Into<String>, ours: impl Into<String>) -> Usage {
         Usage(if self.in_kafkas_words { kafkas.into() } else { ours.into() })
     }
@@ -324,8 +315,7 @@ impl Options {
         self.matches.value_source(name) == Some(ValueSource::CommandLine)
     }
 
-    /// Returns all values of a flag in order, or none if the flag was not given. A value that was
-    /// left out is an empty string.
+    /// Returns all values of a flag in order. An omitted optional value is an empty string.
     pub fn values(&self, name: &str) -> Vec<&str> {
         self.matches.get_many::<String>(name).map(|values| values.map(String::as_str).collect()).unwrap_or_default()
     }
@@ -372,8 +362,7 @@ impl Options {
         Ok(Some(Duration::from_millis(millis)))
     }
 
-    /// Returns the last value of a flag that may be repeated and has a fixed choice of values
-    /// (`--output`, `--color`).
+    /// Returns the last value of a repeatable flag with fixed choices (`--output`, `--color`).
     pub fn last(&self, name: &str) -> Option<&str> {
         self.values(name).last().copied()
     }
@@ -442,7 +431,7 @@ fn explain(error: &clap::Error, strict: bool) -> Usage {
     Usage(format!("--{option} takes {valid}, not '{value}'"))
 }
 
-/// Returns the words of a command line as text. Kafka's names and patterns are always UTF-8.
+/// Converts command-line arguments to strings. Kafka's names and patterns are always UTF-8.
 pub fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Usage> {
     args.into_iter().map(|arg| arg.into_string().map_err(|arg| Usage(format!("{} is not UTF-8", arg.to_string_lossy())))).collect()
 }

@@ -1,5 +1,5 @@
-//! Tells brokers that are down from brokers that do not exist, for every tool that addresses single
-//! brokers. Metadata responses leave out both kinds; DescribeCluster also lists fenced brokers.
+//! Distinguishes offline brokers from nonexistent ones, for tools that address single brokers.
+//! Metadata responses omit both; DescribeCluster also lists fenced brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,7 @@ use ottla_wire::internal::Collect;
 use crate::exit::Failure;
 use crate::session::Session;
 
-/// The brokers that are registered with the controller. Before Kafka 4.0 a cluster names only those
-/// that run.
+/// The brokers registered with the controller. Before Kafka 4.0, only live ones are listed.
 pub struct Registered(BTreeMap<i32, DescribedBroker>);
 
 impl Registered {
@@ -57,13 +56,13 @@ impl Registered {
     }
 }
 
-/// Returns the words for a broker that is registered and does not serve.
+/// Returns the error for a broker that is registered but offline.
 pub fn down(id: i32) -> Failure {
     Failure::new(format!("broker {id} is down"))
 }
 
-/// Returns an error if one of these brokers is down or does not exist. Checks nothing in the
-/// compatible mode, and nothing through controllers, which do not list brokers.
+/// Returns an error if one of these brokers is down or does not exist. Checks nothing in
+/// compatibility mode, and nothing through controllers, which do not list brokers.
 pub async fn require(session: &Session, admin: &Admin, ids: impl IntoIterator<Item = i32>) -> anyhow::Result<()> {
     let running = admin.cluster().metadata();
     let missing: Vec<i32> = ids.into_iter().filter(|id| !running.brokers.contains_key(id)).collect();

@@ -15,8 +15,8 @@ pub fn read_properties(path: &str) -> Result<BTreeMap<String, String>, ConnectEr
     Ok(read_file(path)?.properties)
 }
 
-/// Remembers what a pipe such as `<(…)` has held, because both the client and the search for its
-/// schema registry read the file.
+/// Reads a file. Pipes such as `<(…)` are cached, because both the client and the schema registry
+/// lookup read the same path.
 fn read_bytes(path: &str) -> std::io::Result<Vec<u8>> {
     static PIPES: Mutex<BTreeMap<String, Vec<u8>>> = Mutex::new(BTreeMap::new());
     let mut pipes = PIPES.lock();

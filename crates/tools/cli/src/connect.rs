@@ -25,12 +25,11 @@ pub use super::client_properties::read_properties;
 pub use super::connect_error::{ConnectError, NO_ADMIN_CLIENT, advice, in_kafkas_words, is_unresolvable, unwrapped};
 pub use waiting::{Client, call_limit, reach, reach_or_begin, reach_within};
 
-/// Returns the bootstrap addresses as text for people.
 pub fn describe_servers(config: &ClientConfig) -> String {
     config.bootstrap_servers().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Reads a properties file, and warns of lines that its author probably did not mean.
+/// Reads a properties file, and warns about lines that are probably mistakes.
 pub fn properties_file(session: &mut Session, path: &str) -> Result<BTreeMap<String, String>, ConnectError> {
     let file = read_file(path)?;
     for warning in file.warnings {
@@ -47,14 +46,12 @@ fn environment(session: &Session) -> Option<String> {
     session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)
 }
 
-/// Returns the same addresses, or `None` in the compatible mode, because Kafka's tools do not read
-/// this variable.
+/// Returns `KAFKA_BOOTSTRAP_SERVERS`, except in compatibility mode: Kafka's tools ignore it.
 pub fn environment_unless_compat(session: &Session) -> Option<String> {
     environment(session).filter(|_| !session.compat())
 }
 
-/// Returns what chooses the profile for a client. Every client's configuration starts with it,
-/// because a profile can forbid changes.
+/// Returns the profile chooser. Every client config must use it, as profiles can forbid changes.
 pub fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
     profile::active(session, session.asked_profile())
 }
@@ -92,8 +89,7 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
     let says_where = |properties: &BTreeMap<String, String>| properties.keys().any(|key| BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
     session.local_broker().is_some()
         || environment(session).is_some()
-        // An error in the profile counts as an address here, because the tool reports that error
-        // later, when it uses the profile.
+        // An invalid profile counts as an address here; its error is reported when it is used.
         || profile::Choice::read(session, session.asked_profile()).map_or(true, |choice| choice.has_address())
         || [options.value("command-config"), options.value_if_defined(FORMER_COMMAND_CONFIG)]
             .into_iter()
@@ -102,7 +98,7 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
             .any(|path| read_properties(path).is_ok_and(|properties| says_where(&properties)))
 }
 
-/// Returns an error if nothing says where to connect.
+/// Returns an error if no bootstrap servers are configured.
 pub fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
     require_servers_or(session, options, "Missing required argument \"[bootstrap-server]\"")
 }
@@ -184,14 +180,14 @@ pub fn admin_builder(
     Ok(builder)
 }
 
-/// Connects an admin client as [`reach`] does. With `KAFKA_CLI_COMPAT` a cluster that cannot be
-/// reached is the timeout that Kafka's tool gets for `call`, its first call.
+/// Connects an admin client as [`reach`] does. With `KAFKA_CLI_COMPAT`, an unreachable cluster is
+/// reported as the timeout of `call`, the first admin call of Kafka's tool.
 pub async fn admin(session: &Session, config: &ClientConfig, call: &str) -> Result<Admin, ClientError> {
     let connected = reach(session, config).await;
     connected.map_err(|error| if session.compat() && is_unreached(&error) { no_node_assignment(call) } else { error })
 }
 
-/// Returns whether Kafka's client would have tried again until the time limit of its call was over.
+/// Returns whether Kafka's client would have retried until its call timed out.
 fn is_unreached(error: &ClientError) -> bool {
     match error {
         ClientError::Connect(failures) => failures.authentication().is_none() && !has_no_address(failures),
@@ -205,9 +201,8 @@ fn no_node_assignment(call: &str) -> ClientError {
     ApiError::new(ErrorCode::RequestTimedOut, Some(format!("Timed out waiting for a node assignment. Call: {call}"))).into()
 }
 
-/// Connects an admin client to the cluster that the arguments name, and runs `work` with it. With
-/// `KAFKA_CLI_COMPAT` an error has the words of the exception that Kafka's tool would have caught;
-/// `call` is the first call that Kafka's tool makes.
+/// Connects an admin client and runs `work` with it. With `KAFKA_CLI_COMPAT`, errors use the
+/// message of Kafka's exception; `call` is the first admin call that Kafka's tool makes.
 pub fn with_admin(
     session: &mut Session,
     options: &Options,
@@ -230,20 +225,19 @@ pub fn with_client(
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         work(session, &admin).await
     });
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
 
 const TIMEOUT_EXCEPTION: &str = "org.apache.kafka.common.errors.TimeoutException: ";
 
-/// Returns the message of an error of [`with_admin`] that is one of Java's timeouts.
+/// Returns the message if an error of [`with_admin`] is a Java `TimeoutException`.
 pub fn timeout_message(error: &anyhow::Error) -> Option<String> {
     error.to_string().strip_prefix(TIMEOUT_EXCEPTION).map(str::to_owned)
 }
 
-/// In the compatible mode, returns the error in the words of the exception that Kafka's tool would
-/// have caught. `call` is the call that it was waiting for.
+/// In compatibility mode, converts an error to the exception that Kafka's tool gets from `call`.
 pub fn in_words_of_an_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         _ if !session.compat() || is_broken_pipe(&error) => error,

@@ -1,4 +1,4 @@
-//! Why a client could not be configured or could not connect, in Kafka's words and with advice.
+//! Client configuration and connection errors, with Kafka's messages and with advice.
 
 use std::io;
 
@@ -56,7 +56,6 @@ impl ConnectError {
         self.kafka_exception().or(matches!(self, ConnectError::Config(_)).then_some(CONFIG_EXCEPTION))
     }
 
-    /// Returns the error with advice for the user.
     pub fn explained(&self) -> Failure {
         let failure = Failure::new(self.to_string());
         match self {
@@ -78,7 +77,7 @@ pub(crate) const CONFIG_EXCEPTION: &str = "org.apache.kafka.common.config.Config
 /// What Kafka's tools print if none of the addresses can be resolved.
 pub const NO_ADMIN_CLIENT: &str = "Failed to create new KafkaAdminClient";
 
-/// Returns a [`ConnectError`] in the words of Kafka's exception.
+/// Converts a [`ConnectError`] to the message of Kafka's exception.
 pub fn in_kafkas_words(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ConnectError>() {
         Some(connect) => Failure::new(connect.kafka_message()).thrown_as(connect.kafka_class().map(str::to_owned)).into(),
@@ -86,8 +85,7 @@ pub fn in_kafkas_words(error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-/// Returns whether no address could be resolved. In this case Kafka's tools cannot even create a
-/// client.
+/// Returns whether no address resolved, in which case Kafka's tools cannot create a client.
 pub fn is_unresolvable(error: &anyhow::Error) -> bool {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Connect(failures)) => has_no_address(failures),
@@ -95,8 +93,7 @@ pub fn is_unresolvable(error: &anyhow::Error) -> bool {
     }
 }
 
-/// Returns advice for a client that connected to a controller instead of a broker, or to a broker
-/// instead of a controller.
+/// Returns advice for a client that connected to a controller instead of a broker, or vice versa.
 fn wrong_listener(error: &ClientError) -> Option<&'static str> {
     match error {
         ClientError::Api(error) if error.code == ErrorCode::MismatchedEndpointType => {

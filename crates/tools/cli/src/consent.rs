@@ -1,4 +1,4 @@
-//! The question that a profile asks before its cluster is changed. It is asked once for each call.
+//! The confirmation prompt that a profile can require before changes, shown once per invocation.
 
 use std::io::{self, BufRead, Write};
 
@@ -7,7 +7,7 @@ use ottla_wire::internal::sync::Mutex;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
-    /// No profile needs an answer.
+    /// No profile requires confirmation.
     #[default]
     Unasked,
     Expected,
@@ -23,13 +23,12 @@ pub(crate) struct Consent {
 }
 
 impl Consent {
-    /// `can_ask` says whether a user can see a question and answer it.
+    /// `can_ask` is whether an interactive prompt is possible.
     pub(crate) fn new(can_ask: bool) -> Consent {
         Consent { can_ask, state: Mutex::default() }
     }
 
-    /// Records that the user has agreed, either with `--yes` or by answering a question of the
-    /// tool.
+    /// Records that the user has confirmed, with `--yes` or at one of the tool's own prompts.
     pub(crate) fn give(&self) {
         *self.state.lock() = State::Given;
     }
@@ -41,13 +40,12 @@ impl Consent {
         }
     }
 
-    /// Returns whether a question may still appear. A spinner would draw over it.
+    /// Returns whether a prompt may still appear. A spinner would draw over it.
     pub(crate) fn may_ask(&self) -> bool {
         *self.state.lock() == State::Expected
     }
 
-    /// Asks the user, unless there is an answer already. Returns an error if the request must not
-    /// be sent.
+    /// Prompts the user unless already answered. Returns an error if the request must not be sent.
     pub(crate) fn ask(&self, profile: &str) -> Result<(), String> {
         let mut state = self.state.lock();
         if matches!(*state, State::Unasked | State::Expected) {
@@ -67,7 +65,6 @@ fn answer(profile: &str) -> io::Result<bool> {
     Ok(is_yes(&answer))
 }
 
-/// Returns whether an answer means yes.
 pub(crate) fn is_yes(answer: &str) -> bool {
     matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
 }

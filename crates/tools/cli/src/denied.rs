@@ -1,11 +1,11 @@
-//! Advice for a user whom the brokers' authorizer has refused.
+//! Advice for authorization errors.
 //!
-//! Many tools turn an error into Kafka's text long before they print it. This module therefore
-//! recognizes a refusal by the words of Kafka's brokers, clients and tools.
+//! Many tools convert an error to Kafka's message long before printing it, so this module
+//! recognizes authorization errors by the phrases of Kafka's brokers, clients and tools.
 
 const PHRASES: [&str; 5] = ["authorization fail", "authorization_failed", "authorization error", "not authorized", " permission."];
 
-/// Returns the next step if the message reports a refusal.
+/// Returns advice if the message is an authorization error.
 pub(crate) fn advice(message: &str) -> Option<String> {
     let message = message.to_lowercase().replace("transactional id", "transactional-id");
     PHRASES.iter().find(|phrase| message.contains(**phrase))?;

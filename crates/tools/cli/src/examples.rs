@@ -1,4 +1,4 @@
-//! Wraps the text at the end of a help, so that users can paste its examples into a shell.
+//! Wraps the examples at the end of the help text, so that they can be pasted into a shell.
 //!
 //! An indented line is a command. It is continued with a backslash, and an option stays on one line
 //! with its value. Without the backslash, a pasted `--delete` would run without its `--dry-run`. The

@@ -1,7 +1,7 @@
-//! The end of a tool: its exit code, and the two kinds of failure that have their own message.
+//! Exit codes, and the two error types of tools: usage errors and failures.
 //!
-//! Invariant: only `src/bin` turns an [`Exit`] into the end of the process; no tool calls
-//! `process::exit`, and only `signals` does so for one that is stuck.
+//! Invariant: only `src/bin` exits the process with an [`Exit`]. No tool calls `process::exit`;
+//! only `signals` does, when a tool is stuck.
 //!
 //! Invariant: if the reader of a pipe closes it (`kafka-topics --list | head -1`), the tool ends
 //! with success and prints no message.
@@ -17,7 +17,7 @@ pub use ottla_wire::common::errors::one_line;
 pub struct Exit(pub u8);
 
 impl Exit {
-    /// The tool has done everything.
+    /// The tool succeeded completely.
     pub const SUCCESS: Exit = Exit(0);
     /// Something failed, even if it was only one item of many.
     pub const FAILURE: Exit = Exit(1);
@@ -31,8 +31,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// A mistake in the arguments. The text is Kafka's if Kafka has one. The hint about `--help` is
-/// added when the error is printed.
+/// A usage error, with Kafka's message if there is one. Printing it adds a hint about `--help`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Usage(pub String);
 
@@ -50,7 +49,7 @@ impl fmt::Display for Usage {
 
 impl std::error::Error for Usage {}
 
-/// A failure of the tool's work: what happened, and advice if there is any.
+/// A runtime error of a tool: a message with optional advice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub message: String,
@@ -79,8 +78,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.advice {
-            // Many of Kafka's messages end with a full stop, which must not stand before the
-            // semicolon.
+            // Many of Kafka's messages end with a period, which must not precede the semicolon.
             Some(advice) => write!(f, "{}; {advice}", self.message.trim_end_matches('.')),
             None => f.write_str(&self.message),
         }
@@ -89,7 +87,7 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Returns the beginning of a text from the input, short enough to stand in an error.
+/// Truncates input text for use in an error message.
 pub fn excerpt(text: impl AsRef<[u8]>) -> String {
     const CHARACTERS: usize = 200;
     let bytes = text.as_ref();
@@ -100,7 +98,6 @@ pub fn excerpt(text: impl AsRef<[u8]>) -> String {
     }
 }
 
-/// Returns whether the error means that the reader of standard output is gone.
 pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe))
 }

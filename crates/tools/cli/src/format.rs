@@ -1,19 +1,17 @@
-//! Chooses the form of a result, and whether it has colours.
+//! Chooses the output format, and whether to use color.
 
 use std::collections::BTreeMap;
 
-/// The form of a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Kafka's own text.
+    /// The same output as Kafka's tool.
     Plain,
     Table,
     Json,
 }
 
 impl Format {
-    /// Returns the format that `--output` or `KAFKA_OUTPUT` names. The default on a terminal is a
-    /// table.
+    /// Returns the format from `--output` or `KAFKA_OUTPUT`. A terminal defaults to a table.
     pub(crate) fn choose(asked: Option<&str>, terminal: bool) -> Format {
         match asked {
             Some("json") => Format::Json,

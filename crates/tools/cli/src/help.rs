@@ -1,4 +1,4 @@
-//! Answers `-h`, `--help` and `--version`.
+//! Implements `-h`, `--help` and `--version`.
 
 mod layout;
 mod page;
@@ -15,12 +15,12 @@ use layout::Layout;
 
 pub use page::Page;
 
-/// The release of Apache Kafka whose flags and texts these tools copy.
+/// The release of Apache Kafka whose flags and messages these tools copy.
 pub const KAFKA_VERSION: &str = "4.3.0";
 /// The commit from which that release of Kafka was built.
 pub const KAFKA_COMMIT: &str = "a9ce3221537b8653";
 
-/// Returns whether a command line that asks for help asks only for the summary.
+/// Returns whether the arguments request the short help (`-h`) rather than the full one.
 pub fn wants_summary(words: &[impl AsRef<OsStr>]) -> bool {
     let has = |flag: &str| words.iter().any(|word| word.as_ref() == flag);
     has("-h") && !has("--help")
@@ -36,7 +36,7 @@ pub fn help(session: &mut Session, command: Command, words: &[impl AsRef<OsStr>]
     Ok(Exit::SUCCESS)
 }
 
-/// Prints the help of a Kafka tool in the compatible mode. Tools with jopt-simple print it on
+/// Prints the help of a Kafka tool in compatibility mode. Tools with jopt-simple print it on
 /// standard error and fail. Tools with argparse4j print it on standard output, and `is_success`
 /// says whether they succeed.
 pub fn compatible_help(session: &mut Session, command: Command, by_argparse: bool, is_success: bool) -> anyhow::Result<Exit> {
@@ -61,13 +61,12 @@ pub fn compatible_help(session: &mut Session, command: Command, by_argparse: boo
     Ok(if is_success { Exit::SUCCESS } else { Exit::FAILURE })
 }
 
-/// Prints the version of Kafka, and outside the compatible mode also ours.
+/// Prints the Kafka version and, outside compatibility mode, ottla's version.
 pub fn version(session: &mut Session) -> anyhow::Result<Exit> {
     version_with_commit(session, "")
 }
 
-/// As [`version`], with the commit unless it is empty. It comes last, because scripts read the
-/// words before it.
+/// Like [`version`], plus the commit if any. It comes last, because scripts parse what precedes it.
 pub fn version_with_commit(session: &mut Session, commit: &str) -> anyhow::Result<Exit> {
     if session.compat() {
         writeln!(session.out, "{KAFKA_VERSION}")?;

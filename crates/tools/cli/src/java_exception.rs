@@ -13,27 +13,27 @@ use crate::exit::{Failure, one_line};
 
 /// The package of most of Kafka's exceptions.
 const ERRORS: &str = "org.apache.kafka.common.errors";
-/// Stands between an exception and its cause, which Java prints further down in the trace.
+/// Separates an exception from its cause, which Java prints further down in the trace.
 pub(crate) const CAUSED_BY: &str = "; Caused by: ";
 
 impl Failure {
-    /// Keeps the exception of the error that this failure puts in other words.
+    /// Attaches the Java exception of the client error that this failure rewords.
     pub fn caused_by(self, error: &ClientError) -> Failure {
         self.thrown_as(of_client(error))
     }
 
-    /// Names the exception of a refusal that the tool has foreseen.
+    /// Attaches the Java exception of an error code, for an error that the tool detects itself.
     pub fn with_code(self, code: ErrorCode) -> Failure {
         self.thrown_as(of_code(code))
     }
 
-    /// Names the exception with which Kafka's tools refuse a request themselves.
+    /// Attaches `IllegalArgumentException`, which Kafka's tools throw from their own checks.
     pub fn illegal_argument(self) -> Failure {
         self.thrown_as("java.lang.IllegalArgumentException".to_owned())
     }
 }
 
-/// A failed call.
+/// A client error, with the message that Kafka's tool would print for it.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
 pub struct KafkaFailure {
@@ -57,7 +57,7 @@ pub fn message(error: &anyhow::Error) -> String {
     error.downcast_ref::<ConnectError>().map_or_else(|| one_line(error), ConnectError::kafka_message)
 }
 
-/// Returns an error in the words of [`message`].
+/// Replaces an error's text with the result of [`message`].
 pub fn caught(error: &anyhow::Error) -> anyhow::Error {
     Failure::new(message(error)).thrown_as(behind(error)).into()
 }
@@ -73,8 +73,7 @@ pub fn exception(error: &ClientError) -> String {
     }
 }
 
-/// Returns the exception behind an error, by which scripts tell errors apart. It has a message only
-/// if Kafka's is known.
+/// Returns an error's Java exception, which scripts match on, with Kafka's message if known.
 pub fn behind(error: &anyhow::Error) -> Option<String> {
     let typed = error.chain().find_map(|cause| {
         (cause.downcast_ref::<Failure>().and_then(|failure| failure.exception.clone()))
@@ -82,7 +81,7 @@ pub fn behind(error: &anyhow::Error) -> Option<String> {
             .or_else(|| of_consumer(cause.downcast_ref()?))
             .or_else(|| cause.downcast_ref::<ConnectError>()?.kafka_class().map(str::to_owned))
     });
-    // A summary of several failures has only their texts.
+    // A summary of several failures has only their messages, not their types.
     typed.or_else(|| {
         let text = one_line(error);
         let is_quoted = |code: &&ErrorCode| !code.message().is_empty() && text.contains(code.message().trim_end_matches('.'));
@@ -128,18 +127,17 @@ pub fn of_code(code: ErrorCode) -> String {
     format!("{package}.{}", code.exception())
 }
 
-/// Returns the failure of a call for which Kafka's tool waits, and whose exception it wraps once
-/// more.
+/// Wraps an error as Kafka's tool does when it rethrows a future's exception inside another one.
 pub fn thrown(error: ClientError) -> anyhow::Error {
     KafkaFailure { kafka: format!("java.util.concurrent.ExecutionException: {}", exception(&error)), error }.into()
 }
 
-/// Returns the failure of a call for which Kafka's tool waits.
+/// Wraps an error as Kafka's tool sees it from `Future.get()`.
 pub fn awaited(error: ClientError) -> anyhow::Error {
     KafkaFailure { kafka: exception(&error), error }.into()
 }
 
-/// Returns a failure from which Kafka's tool extracts the cause.
+/// Wraps an error as Kafka's tool prints it after unwrapping the exception's cause.
 pub fn unwrapped(error: ClientError) -> anyhow::Error {
     KafkaFailure { kafka: bare_message(&error), error }.into()
 }
@@ -153,8 +151,7 @@ pub(crate) fn bare_message(error: &ClientError) -> String {
     }
 }
 
-/// Returns an error if some offsets of a group were not set. As in Kafka's client, its message
-/// names all such partitions.
+/// Fails if some offsets of a group were not set, naming all such partitions as Kafka does.
 pub fn check_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::Result<()> {
     let failed: Vec<(String, ClientError)> =
         outcomes.into_iter().filter_map(|(partition, outcome)| Some((partition.to_string(), outcome.err()?))).collect();

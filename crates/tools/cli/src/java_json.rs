@@ -4,7 +4,6 @@
 use ottla_java::json::Json;
 use serde_json::Value;
 
-/// Returns the text of a value.
 pub fn text(value: &Value) -> String {
     Json::from(value).to_string()
 }

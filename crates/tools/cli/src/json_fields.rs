@@ -1,4 +1,4 @@
-//! Finds a field that a user has written twice in a JSON file.
+//! Detects duplicate keys in a JSON file.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,13 +1,13 @@
-//! What the commands of `ottla` share. This crate has no API: any release may change all of it.
+//! The command-line framework of `ottla`. This crate is internal: any release may change it.
 //!
 //! A command defines and parses its flags with [`args`], runs in a [`session`], reaches a cluster
 //! with [`connect`], prints its result with [`output`], and ends with an [`exit`] code. Only
-//! [`exit::Exit`] and [`help::KAFKA_VERSION`] are promised, because `ottla::tools` exports them.
+//! [`exit::Exit`] and [`help::KAFKA_VERSION`] are stable, because `ottla::tools` exports them.
 //!
 //! Invariant: this crate implements no command, and reaches a cluster only as a client. Each
 //! group of modules below uses only itself and the groups after it.
 
-// What a command does in its session.
+// Modules that use a session.
 pub mod brokers;
 pub mod connect;
 pub mod examples;
@@ -22,11 +22,11 @@ pub mod secret;
 pub mod signals;
 pub mod tool;
 
-// One call of one command.
+// The arguments and state of one invocation.
 pub mod args;
 pub mod session;
 
-// What works without a session.
+// Modules that need no session.
 pub mod advertised;
 mod client_properties;
 mod connect_error;

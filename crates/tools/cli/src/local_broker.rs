@@ -1,7 +1,7 @@
-//! The broker on this machine, to which ottla's own commands connect if nothing names a cluster.
+//! The default address, localhost:9092, that `ottla` subcommands use if no cluster is configured.
 //!
-//! Invariant: Kafka's tools never take this address by themselves, and the guards of profiles
-//! protect it as if the user had typed it.
+//! Invariant: the `kafka-*` tools never default to this address, and a profile's protections apply
+//! to it as if the user had typed it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,13 +10,13 @@ use ottla_client::conn::ConnectError;
 
 use crate::client_properties::BOOTSTRAP_PROPERTIES;
 
-/// Where `ottla serve` listens unless it is told otherwise.
+/// The default listener of `ottla serve`.
 pub(crate) const ADDRESS: &str = "localhost:9092";
 
-/// What to do if nothing listens there.
+/// The advice when no local broker is listening.
 pub(crate) const ADVICE: &str = "start a local broker with 'ottla serve', or select a cluster with --bootstrap-server or 'ottla profile'";
 
-/// Whether a client of this call got the address because nothing named another.
+/// Tracks whether this invocation fell back to the default local address.
 #[derive(Debug, Default)]
 pub(crate) struct LocalBroker {
     is_taken: AtomicBool,
@@ -24,8 +24,8 @@ pub(crate) struct LocalBroker {
 }
 
 impl LocalBroker {
-    /// Rules the address out if a property names brokers in a way that no client reads, such as rpk's
-    /// `brokers` or Spring's `spring.kafka.bootstrap-servers`. The user has another cluster in mind.
+    /// Disables the fallback if an unsupported property names brokers, such as rpk's `brokers` or
+    /// Spring's `spring.kafka.bootstrap-servers`, because the user means another cluster.
     pub(crate) fn consider(&self, property: &str) {
         let name = property.to_ascii_lowercase();
         let names_brokers = name.ends_with("brokers") || (name.contains("bootstrap") && name.contains("server"));
@@ -43,7 +43,7 @@ impl LocalBroker {
         ADDRESS
     }
 
-    /// Returns whether the error says that nothing listens at an address that the user never named.
+    /// Returns whether the error means that nothing listens at the fallback address.
     pub(crate) fn is_absent(&self, error: &ClientError) -> bool {
         let ClientError::Connect(failures) = error else { return false };
         self.is_taken.load(Ordering::Relaxed)

@@ -1,5 +1,4 @@
-//! The schema registry on this machine, by which ottla's own commands decode the records of the
-//! broker on this machine.
+//! Finds the local schema registry, with which `ottla` subcommands decode a local broker's records.
 //!
 //! Invariant: the registry is used only if it says that it belongs to that broker's cluster,
 //! because the ids in the records would mean other schemas in another registry.
@@ -17,10 +16,10 @@ use crate::args::Options;
 use crate::session::Session;
 use crate::{local_broker, schema_registry};
 
-/// Where `ottla serve --with schema-registry` listens unless it is told otherwise.
+/// The default URL of `ottla serve --with schema-registry`.
 pub const URL: &str = "http://localhost:8081";
 
-/// Another program may have the port, and must not hold up a command that needs no registry.
+/// Short, because another program on this port must not delay a command that needs no registry.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Returns the registry on this machine, if the call names neither a cluster nor a registry.
@@ -31,7 +30,7 @@ pub async fn find(session: &mut Session, options: &Options) -> Option<Registry> 
     schema_registry::find(session, options, &BTreeMap::from([(serdes::URL.to_owned(), URL.to_owned())])).ok()?.map(Registry::discovered)
 }
 
-/// Returns `None` if the registry or the broker does not tell its cluster.
+/// Returns whether the local registry and broker have the same cluster id, or `None` if unknown.
 async fn is_of_local_broker() -> Option<bool> {
     let request = Request::get(format!("{URL}/v1/metadata/id")).body(Default::default()).ok()?;
     let http = HttpClient::through(None, None, Limits { response_bytes: 64 << 10, ..Limits::default() });

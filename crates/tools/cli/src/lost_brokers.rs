@@ -1,5 +1,4 @@
-//! Prints a message on standard error when a broker can no longer be reached, and another when it
-//! can be reached again. There is one pair for each outage.
+//! Reports on standard error, once per outage, when a broker becomes unreachable and recovers.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -19,7 +18,7 @@ use super::terminal::printable;
 /// A shorter outage, such as a broker's quick restart, is not reported.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// The notices of one client, for a tool that prints them itself.
+/// A client's notices about lost and recovered brokers, for a tool that prints them itself.
 pub struct Notices {
     lost: watch::Receiver<LostBrokers>,
     told: LostBrokers,
@@ -76,8 +75,7 @@ impl Drop for Printing {
 }
 
 impl Session {
-    /// Prints notices about lost brokers as long as the returned guard lives, unless `--quiet` was
-    /// given.
+    /// Prints notices about lost brokers until the guard is dropped, unless `--quiet` was given.
     pub fn tell_of_lost_brokers(&self, cluster: &Cluster) -> Printing {
         self.print_notices(Notices::of, cluster)
     }

@@ -19,13 +19,11 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Creates the result for a call with this number of items.
     pub fn of(items: usize) -> Outcome {
         Outcome { several: items > 1, exit: Exit::SUCCESS, done: Vec::new() }
     }
 
-    /// Records a change. `text` describes it for people, if it should be printed, and `document`
-    /// describes it for programs.
+    /// Records a change, with an optional human-readable `text` and a JSON `document`.
     pub fn done(&mut self, session: &mut Session, text: Option<&str>, document: Value) -> io::Result<()> {
         if session.format() == Format::Json {
             self.done.push(document);

@@ -79,15 +79,14 @@ impl TableCell {
     }
 }
 
-/// Which part of a text is replaced by an ellipsis if the text is too long.
+/// Which part of an overlong string is replaced by an ellipsis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
     End,
     /// For names, because both their beginnings and their ends are needed to distinguish them. They
     /// say what a row is about, so other columns shrink first.
     Middle,
-    /// For generated ids, because those of a group's members begin alike and end with random
-    /// characters.
+    /// For generated ids, which share a prefix within a group and end with random characters.
     Front,
 }
 
@@ -96,19 +95,17 @@ pub enum Cut {
 pub struct Column {
     heading: &'static str,
     short_heading: &'static str,
-    /// Numbers are aligned to the right and never cut.
+    /// Numbers are right-aligned and never truncated.
     numeric: bool,
     cut: Cut,
     optional: bool,
     whole: bool,
 }
 
-/// Returns a column of text.
 pub const fn text(heading: &'static str) -> Column {
     Column { heading, short_heading: heading, numeric: false, cut: Cut::End, optional: false, whole: false }
 }
 
-/// Returns a column of numbers.
 pub const fn number(heading: &'static str) -> Column {
     Column { heading, short_heading: heading, numeric: true, cut: Cut::End, optional: false, whole: false }
 }
@@ -123,12 +120,12 @@ impl Column {
         Column { cut, ..self }
     }
 
-    /// Allows the table to leave out this column before it cuts anything important.
+    /// Allows the table to omit this column before it truncates anything important.
     pub const fn optional(self) -> Column {
         Column { optional: true, ..self }
     }
 
-    /// Continues a text that is too long on further lines, instead of cutting it.
+    /// Wraps overlong cells instead of truncating them.
     pub const fn whole(self) -> Column {
         Column { whole: true, ..self }
     }
@@ -138,19 +135,19 @@ impl Column {
     }
 }
 
-/// A table for people.
+/// A human-readable table that adapts to the terminal's width.
 #[derive(Clone, Debug)]
 pub struct Table {
     columns: Vec<Column>,
     rows: Vec<Vec<TableCell>>,
-    /// The texts below rows, by the row's index.
+    /// Notes printed below rows, by row index.
     notes: BTreeMap<usize, String>,
 }
 
 /// The number of blanks between two columns.
 pub const GAP: usize = 2;
-/// A text of this width can usually still be distinguished from others. Optional columns are left
-/// out if other texts would be narrower.
+/// The width at which truncated cells usually stay distinct. Below it, optional columns are
+/// dropped.
 const READABLE: usize = 20;
 /// A text column does not become narrower than this while another one is wider.
 const NARROWEST: usize = 8;
@@ -172,7 +169,7 @@ impl Table {
         self.push(cells.into());
     }
 
-    /// This is apart from [`Table::row`], which is compiled for each number of columns.
+    /// The non-generic part of [`Table::row`], so that it is compiled only once.
     fn push(&mut self, mut cells: Vec<TableCell>) {
         debug_assert_eq!(cells.len(), self.columns.len(), "a row has a cell for each column");
         for cell in &mut cells {
@@ -183,14 +180,13 @@ impl Table {
         self.rows.push(cells);
     }
 
-    /// Adds a text below the last row.
+    /// Adds a note below the last row.
     pub fn note(&mut self, text: &str) {
         self.notes.insert(self.rows.len().saturating_sub(1), text.to_owned());
     }
 
-    /// Fits the table into `limit`. It first leaves out the optional columns, from the right, then
-    /// uses the short headings, and at last narrows the widest texts, the names last. Numbers are
-    /// never cut.
+    /// Fits the table into `limit`: drops optional columns from the right, then uses the short
+    /// headings, then narrows the widest text columns, names last. Numbers are never truncated.
     fn layout(&self, limit: Option<usize>) -> Layout {
         let content: Vec<usize> =
             (0..self.columns.len()).map(|at| self.rows.iter().map(|row| row[at].text.width()).max().unwrap_or(0)).collect();
@@ -229,14 +225,13 @@ impl Table {
         Layout { columns, short_headings: short }
     }
 
-    /// Returns whether a column continues its texts on further lines. It does so if two of them would
-    /// read the same when they are cut.
+    /// Returns whether a column wraps, which it does if truncation would make two cells identical.
     fn wraps(&self, at: usize, width: usize) -> bool {
         let texts: BTreeSet<&str> = self.rows.iter().map(|row| row[at].text.as_str()).filter(|text| text.width() > width).collect_set();
         self.columns[at].whole || texts.iter().map(|text| cut(text, width, self.columns[at].cut)).collect_set().len() < texts.len()
     }
 
-    /// Returns the table as text, with a line end after each line. Without `width` nothing is cut.
+    /// Renders the table, with a newline after each line. Without `width` nothing is truncated.
     pub fn render(&self, width: Option<usize>, color: bool) -> String {
         let layout = self.layout(width);
         let mut drawing = Drawing::new();
@@ -251,8 +246,7 @@ impl Table {
             styled(Cell::new(heading), Tone::Strong, color)
         }));
         let wraps: Vec<bool> = layout.columns.iter().map(|&(at, width)| self.wraps(at, width)).collect();
-        // The lines across all columns, by the number of the drawn line above them. The headings are
-        // line 0.
+        // Lines that span all columns, keyed by the table line above them. The heading is line 0.
         let (mut across, mut last_line) = (BTreeMap::<usize, Vec<String>>::new(), 0);
         let limit = width.unwrap_or(usize::MAX);
         for (index, row) in self.rows.iter().enumerate() {
@@ -289,7 +283,7 @@ impl Table {
         }
         let mut text = String::new();
         for (number, line) in drawing.lines().enumerate() {
-            // The cells are printable, so the only codes in the line are its colours.
+            // Cells are already escaped, so the only escape sequences in the line are its colors.
             text.push_str(&if color { own(line.trim_end()) } else { line.trim_end().to_owned() });
             text.push('\n');
             text.extend(across.get(&number).into_iter().flatten().flat_map(|line| [line.as_str(), "\n"]));
@@ -303,8 +297,7 @@ impl Table {
     }
 }
 
-/// Wraps the text into lines of at most `width` columns; only a longer word exceeds it. Returns at
-/// least one line.
+/// Wraps text into one or more lines of at most `width` columns. A longer word is not split.
 pub fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
@@ -316,8 +309,7 @@ pub fn wrapped(text: &str, width: usize) -> Vec<String> {
     if lines.is_empty() { vec![String::new()] } else { lines }
 }
 
-/// Splits `text` into pieces of at most `width` columns, without losing a character. Returns at
-/// least one piece.
+/// Splits `text` into one or more pieces of at most `width` columns, keeping every character.
 pub fn pieces(text: &str, width: usize) -> Vec<String> {
     let (mut pieces, mut piece, mut used) = (Vec::new(), String::new(), 0);
     for character in text.chars() {
@@ -333,8 +325,7 @@ pub fn pieces(text: &str, width: usize) -> Vec<String> {
     pieces
 }
 
-/// Returns `text` in at most `width` columns of the terminal, with an ellipsis in place of the part
-/// that was cut.
+/// Truncates `text` to `width` terminal columns, replacing the removed part with an ellipsis.
 pub fn cut(text: &str, width: usize, part: Cut) -> String {
     if text.width() <= width {
         return text.to_owned();
@@ -370,15 +361,13 @@ pub fn print_json(session: &mut Session, value: &impl Serialize) -> anyhow::Resu
     Ok(())
 }
 
-/// Pads cells as Java's `%-Ns` does. Each cell except the last is filled up to its width and never
-/// cut, and one blank separates two cells.
+/// Pads all cells but the last like Java's `%-Ns`, and joins them with a space. Never truncates.
 pub fn pad(cells: &[(&str, usize)]) -> String {
     let padded: Vec<String> = cells.iter().map(|(text, width)| format!("{text:<width$}")).collect();
     padded.join(" ")
 }
 
-/// Formats rows and headings as `ToolsUtils.prettyPrintTable` does. Each cell is filled up to the
-/// width of its column, and a tab ends it.
+/// Formats a table as `ToolsUtils.prettyPrintTable` does: padded cells, each followed by a tab.
 pub fn tabbed(headings: &[&str], rows: &[Vec<String>]) -> String {
     let length = |text: &str| text.encode_utf16().count();
     let width = |at: usize| rows.iter().map(|row| length(&row[at])).chain([length(headings[at])]).max().unwrap_or(0);

@@ -12,11 +12,9 @@ use indicatif::ProgressBar;
 /// A spinner appears only after this time, because it would only flicker during shorter work.
 const PROGRESS_AFTER: Duration = Duration::from_millis(400);
 
-/// A future whose type is erased.
 pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
-/// A future that runs some work, and a companion beside it. It ends when the work ends, and then
-/// drops the companion.
+/// A future that polls a background future alongside the work, and drops it when the work ends.
 #[must_use = "the work runs only when it is awaited"]
 pub struct Accompanied<'a, T> {
     work: Boxed<'a, T>,
@@ -41,8 +39,7 @@ impl<T> Future for Accompanied<'_, T> {
     }
 }
 
-/// Returns a future that never ends. If there is a message, it shows a spinner with it until it is
-/// dropped.
+/// Returns a never-ending future that shows a spinner with the message, if any, until dropped.
 pub(crate) fn spinner(message: Option<String>) -> Boxed<'static, ()> {
     Box::pin(async move {
         let Some(message) = message else { return pending().await };

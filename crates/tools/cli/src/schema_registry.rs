@@ -1,11 +1,11 @@
-//! Finds the schema registry of a call, and the login for it.
+//! Resolves the schema registry URL and credentials for a command.
 //!
 //! The URL comes from the first of these: `--schema-registry`, the properties on the command line
 //! and in its files, `--profile`, `KAFKA_PROFILE` or `KAFKA_SCHEMA_REGISTRY_URL` (which must agree),
 //! the profile in use.
 //!
-//! Invariant: a profile's login and certificates go only to the profile's own registry, and a login
-//! that stands beside a URL goes only to that URL.
+//! Invariant: a profile's credentials and certificates go only to the profile's own registry, and
+//! credentials configured together with a URL go only to that URL.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ const VARIABLE: &str = "KAFKA_SCHEMA_REGISTRY_URL";
 /// The names of [`args`].
 pub const FLAGS: [&str; 4] = ["schema-registry", "schema-registry-user", "schema-registry-password-file", "schema-registry-ca"];
 
-/// Defines the flags that say which registry to ask, and as which user.
+/// Defines the schema registry's URL and authentication flags.
 pub fn args() -> [Arg; 4] {
     let [url, user, password, authority] = FLAGS;
     [
@@ -47,7 +47,7 @@ pub fn args() -> [Arg; 4] {
 ///
 /// It reads [`args`], `--command-config` and `--command-property` and their former names, as far as
 /// the tool has them. `own` are further properties, such as a formatter's, which take precedence
-/// over those. Changes through the registry obey the guards of the profiles.
+/// over those. Changes through the registry are subject to profile guards.
 pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Option<Registry>> {
     let mut layers = client_properties(options)?;
     layers.extend([own.clone(), flag_properties(options)?]);
@@ -79,7 +79,7 @@ pub fn require(session: &mut Session, options: &Options, own: &Properties) -> an
     Ok(find(session, options, own)?.ok_or_else(missing)?)
 }
 
-/// Returns whether a call goes to the broker on this machine, and has no setting for a registry.
+/// Returns whether the command uses the default local broker and has no registry setting.
 pub(crate) fn names_nothing(session: &Session, options: &Options) -> bool {
     let is_naming =
         |key: &String| BOOTSTRAP_PROPERTIES.contains(&key.as_str()) || (is_registry_property(key) && key != serdes::RULES_DISABLED);
@@ -91,7 +91,7 @@ pub(crate) fn names_nothing(session: &Session, options: &Options) -> bool {
         && Choice::read(session, None).is_ok_and(|choice| !choice.has_address())
 }
 
-/// Returns the properties for which the flags stand.
+/// Converts the schema registry flags to properties.
 pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
     let [url, user, password, authority] = FLAGS.map(|flag| options.value_if_defined(flag));
     let mut properties = Properties::new();
@@ -114,15 +114,15 @@ pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
         properties.insert(USER_INFO.to_owned(), user_info);
     }
     if let Some(path) = authority? {
-        // A profile is used in other directories too.
+        // Store an absolute path, because a profile is used from other directories too.
         properties.insert(format!("{TRUSTSTORE}location"), std::path::absolute(path)?.to_string_lossy().into_owned());
         properties.insert(format!("{TRUSTSTORE}type"), "PEM".to_owned());
     }
     Ok(properties)
 }
 
-/// Reports the mistakes in what a new profile says about its registry. Those in a file are only
-/// warnings, because the profile works for all tools that need no registry.
+/// Validates a new profile's registry settings. Errors in a properties file are only warnings,
+/// because the profile still works for tools that need no registry.
 pub fn check_profile(session: &mut Session, options: &Options, properties: Properties) -> anyhow::Result<()> {
     let flag = FLAGS.iter().find(|flag| options.has(flag));
     if !properties.contains_key(URL) {
@@ -136,8 +136,7 @@ pub fn check_profile(session: &mut Session, options: &Options, properties: Prope
     Ok(())
 }
 
-/// Returns the properties of the tool's client: those of each file, then the typed ones. The tool
-/// itself warns of mistakes in them.
+/// Returns the client properties of each file, then of the command line, without warnings.
 fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
     let values = |flags: &[&str]| flags.iter().flat_map(|flag| options.values_if_defined(flag)).collect::<Vec<_>>();
     let mut layers = Vec::new();
@@ -152,7 +151,7 @@ fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
     Ok(layers)
 }
 
-/// Lets each layer take precedence over those before it. Also returns whether a login was left out,
+/// Merges property layers, later ones winning. Also returns whether credentials were dropped
 /// because a later layer names another registry.
 fn merge(layers: Vec<Properties>) -> (Properties, bool) {
     let (mut merged, mut is_withheld) = (Properties::new(), false);
@@ -169,7 +168,7 @@ fn merge(layers: Vec<Properties>) -> (Properties, bool) {
 
 const TRUSTSTORE: &str = "schema.registry.ssl.truststore.";
 
-/// Lets `upper` take precedence. A login or a truststore replaces the one below it as a whole.
+/// Overlays `upper` on `lower`. Credentials and truststore settings are each replaced as a whole.
 fn overlay(lower: &mut Properties, upper: Properties) {
     if has_login(&upper) {
         lower.retain(|key, _| !(serdes::is_credential(key) || (serdes::is_login_property(key) && key.ends_with(".source"))));
@@ -189,7 +188,7 @@ fn urls(properties: &Properties) -> Vec<RegistryUrl> {
     properties.get(URL).and_then(|urls| RegistryUrl::parse_list(urls).ok()).unwrap_or_default()
 }
 
-/// Returns the properties of the registry, and a notice if a profile's login is withheld.
+/// Returns the properties of the registry, and a notice if a profile's credentials are withheld.
 fn choose(
     mut given: Properties,
     variable: Option<&str>,
@@ -224,7 +223,7 @@ fn choose(
             is_missed.then(|| format!("not sending the credentials of profile '{name}' to a different schema registry")),
         )));
     }
-    // The given URL replaces the profile's, which may be where its login is.
+    // The given URL replaces the profile's, which may contain the credentials.
     if let Some(user_info) = own.iter().find_map(|url| url.user_info.as_ref()).filter(|_| given.contains_key(URL)) {
         overlay(&mut properties, Properties::from([(USER_INFO.to_owned(), user_info.expose().to_owned())]));
     }

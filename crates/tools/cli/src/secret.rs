@@ -10,8 +10,7 @@ use super::connect_error::ConnectError;
 use super::exit::Failure;
 use super::session::Session;
 
-/// Returns the password in a file. The file must have a single line, and a line end after it is
-/// ignored.
+/// Reads a password from a single-line file, ignoring a trailing newline.
 pub fn from_file(path: &str) -> anyhow::Result<String> {
     let bytes = std::fs::read(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
     let content = text::decode(&bytes);
@@ -50,8 +49,7 @@ fn read_unseen(session: &mut Session, question: &str) -> anyhow::Result<Option<S
     write!(session.err, "{question}").and_then(|()| session.err.flush()).context("cannot ask")?;
     let before = tcgetattr(io::stdin()).context("cannot ask")?;
     let mut by_key = before.clone();
-    // Ctrl-C must arrive as a key too, because after a signal the terminal would still hide what
-    // users type.
+    // Read Ctrl-C as a key, because a signal would leave echo disabled.
     by_key.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
     tcsetattr(io::stdin(), OptionalActions::Now, &by_key).context("cannot ask")?;
     let restored = Unseen(before);
@@ -61,7 +59,7 @@ fn read_unseen(session: &mut Session, question: &str) -> anyhow::Result<Option<S
     typed.context("cannot read the password")
 }
 
-/// Returns the line that these keys type, or `None` after Ctrl-C, or after Ctrl-D on an empty line.
+/// Reads a line from raw key input. Returns `None` on Ctrl-C, or Ctrl-D on an empty line.
 fn typed(keys: impl BufRead) -> io::Result<Option<String>> {
     let mut line = Vec::new();
     for key in keys.bytes() {

@@ -1,4 +1,4 @@
-//! Recognizes secrets in `NAME=VALUE` texts by their names, and keeps them out of messages.
+//! Recognizes secrets in `NAME=VALUE` strings by their names, and keeps them out of messages.
 
 use ottla_client::security::internal::{is_command, split_command};
 
@@ -22,8 +22,7 @@ pub fn secrets(text: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Returns the text without the value of the first secret in it, and without everything after that
-/// value.
+/// Redacts the first secret's value and everything after it.
 pub fn hide(text: &str) -> String {
     match secrets(text).next() {
         Some((_, rest)) => format!("{}{HIDDEN}{}", &text[..text.len() - rest.len()], if text.ends_with(']') { "]" } else { "" }),
@@ -36,7 +35,7 @@ pub fn logins(text: &str) -> impl Iterator<Item = &str> {
     text.split("://").skip(1).filter_map(|rest| Some(&rest[..=rest.rfind('@')?])).filter(|login| login.contains(':'))
 }
 
-/// Returns the value of a property as it may be shown.
+/// Returns a property's value with secrets redacted.
 pub fn shown_value(name: &str, value: &str) -> String {
     // Users need to see which program a profile runs. Its arguments may be secrets.
     if let Some(words) = split_command(value).ok().filter(|_| is_command(name)) {
@@ -67,7 +66,7 @@ pub const FLAGS: [&str; 11] = [
 
 /// Returns a warning if the value of one of [`FLAGS`] contains a secret.
 pub fn warning(flag: &str, value: &str) -> Option<String> {
-    // A JAAS text or a command is harmless if it only refers to its password.
+    // A JAAS config or a command is harmless if it only refers to its password.
     let is_spelt_out =
         |(name, rest): (&str, &str)| !name.contains("jaas") && !is_command(name) && !rest.trim_start_matches(['"', '\'']).starts_with("${");
     let way_out = match flag {

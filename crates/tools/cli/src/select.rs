@@ -21,7 +21,6 @@ pub struct Candidate {
     pub internal: bool,
 }
 
-/// The result of a selection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     /// Sorted and without duplicates.
@@ -37,13 +36,13 @@ pub fn select(all: &[Candidate], wanted: &[String], exclude_internal: bool, name
     select_by(all, wanted, exclude_internal, if names_first { Names::First } else { Names::ArePatterns })
 }
 
-/// Selects topics to delete, alter or move. The dots of a legal name are only dots, so that a call
-/// for a topic that is gone does not hit its neighbour.
+/// Selects topics to delete, alter or move. Dots in a valid topic name are literal, so that naming
+/// a deleted topic cannot match a similar one.
 pub fn to_change(all: &[Candidate], wanted: &[String], exclude_internal: bool) -> Result<Selection, Failure> {
     select_by(all, wanted, exclude_internal, Names::AreNeverPatterns)
 }
 
-/// How a text is read that could be a name as well as a pattern.
+/// How to interpret an argument that is valid both as a topic name and as a pattern.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Names {
     ArePatterns,
@@ -110,8 +109,7 @@ fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: Names) -> Result<Fo
     Ok(Found { matches, by_pattern })
 }
 
-/// Returns the pattern as Kafka reads it: commas separate alternatives, and blanks and surrounding
-/// quotes are removed.
+/// Normalizes a pattern as Kafka does: commas become `|`; spaces and outer quotes are removed.
 fn pattern_text(argument: &str) -> String {
     let text = argument.trim().replace(',', "|").replace(' ', "");
     text.trim_matches(['"', '\'']).to_owned()
@@ -126,14 +124,13 @@ pub async fn not_listed(admin: &Admin, name: &str, all: &[Candidate], kafkas_wor
     does_not_exist(name, all, kafkas_words)
 }
 
-/// Returns whether the brokers refuse to say if this topic exists.
+/// Returns whether ACLs hide this topic's existence from the user.
 pub async fn is_hidden(admin: &Admin, name: &str) -> bool {
     topic_name::validate(name).is_ok()
         && matches!(admin.describe_topics(&[name.to_owned()]).await.remove(name), Some(Err(error)) if error.is(ErrorCode::TopicAuthorizationFailed))
 }
 
-/// Returns the error for a topic that does not exist, either in Kafka's words or with the most
-/// similar name.
+/// Returns the error for a missing topic: Kafka's message, or ours with the most similar name.
 fn does_not_exist(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
     if kafkas_words {
         return Failure::new(format!("Topic '{name}' does not exist as expected")).illegal_argument();

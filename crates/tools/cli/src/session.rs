@@ -1,13 +1,11 @@
-//! The surroundings of a tool: its streams, its terminal, its environment, and the options that all
-//! tools have in common.
+//! The context of a running tool: its streams, terminal, environment and common options.
 //!
-//! Invariant: results go to [`Session::out`], and everything else (errors, warnings, questions,
-//! progress) goes to standard error. `KAFKA_CLI_COMPAT=4.3` replaces this by exactly the streams
-//! and exit codes of Apache Kafka. Invariant: a terminal obeys nothing that is written to these
-//! streams ([`super::terminal`]), and a warning, an error or a question is one line.
+//! Invariant: results go to [`Session::out`], and everything else (errors, warnings, prompts,
+//! progress) to standard error. `KAFKA_CLI_COMPAT=4.3` uses exactly Kafka's streams and exit codes
+//! instead. Invariant: control characters written to a terminal are escaped ([`super::terminal`]),
+//! and a warning, an error or a prompt is one line.
 //!
-//! Under the names of Kafka's scripts, a terminal gets what a pipe gets
-//! ([`Session::enter_script_mode`]).
+//! Invoked as a Kafka script, a tool treats a terminal as a pipe ([`Session::enter_script_mode`]).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -32,11 +30,10 @@ use super::progress::{self, Accompanied, Boxed};
 use super::terminal::{Guarded, printable};
 use super::{advertised, denied, java_exception, secret_text};
 
-/// The time after which the user gets a notice if a cluster does not answer, or a topic does not
-/// exist.
+/// How long to wait before notifying the user of an unresponsive cluster or a missing topic.
 pub const NOTICE_AFTER: Duration = Duration::from_secs(4);
 
-/// The number of clients whose failures to connect a session can explain.
+/// The maximum number of clients whose connection failures a session tracks.
 const TRACKED_CLIENTS: usize = 8;
 
 /// Which of the standard streams are terminals.
@@ -47,9 +44,9 @@ pub struct Terminals {
     pub stderr: bool,
 }
 
-/// One call of one tool.
+/// The streams, environment and common options of one tool invocation.
 pub struct Session {
-    /// It can be passed to a thread that writes.
+    /// Standard output. It is `Send`, so that a writer thread can take it.
     pub out: Box<dyn Write + Send>,
     pub err: Box<dyn Write>,
     /// The streams that a tool treats as terminals. In script mode the output streams are not.
@@ -61,8 +58,7 @@ pub struct Session {
     environment: BTreeMap<String, String>,
     /// The name under which the user called the tool: `kafka-topics`, or `ottla topics`.
     program: String,
-    /// The exit code for a mistake in the arguments. It is 1 for the `kafka-*` names, as in Kafka,
-    /// and 2 for `ottla <noun>`.
+    /// The exit code for usage errors: 1 for `kafka-*`, as in Kafka, and 2 for `ottla <noun>`.
     pub usage_exit: Exit,
     compat: bool,
     format: Format,
@@ -74,7 +70,7 @@ pub struct Session {
     asked_profile: Option<String>,
     /// The mappings of `--connect-to`, separated by commas.
     pub(crate) connect_to: Option<String>,
-    /// Those of `--to-connect-to`.
+    /// The mappings of `--to-connect-to`.
     pub(crate) target_connect_to: Option<String>,
     /// The clients of this call, the newest first, each with the flag that maps its addresses.
     clients: RefCell<Vec<(Arc<Reachability>, &'static str)>>,
@@ -83,12 +79,11 @@ pub struct Session {
     consent: Arc<Consent>,
     /// `None` in Kafka's tools, which have no default address.
     local_broker: Option<Arc<LocalBroker>>,
-    /// The parts of the command line that contain a secret, the longest first, each with the text
-    /// that replaces it.
+    /// Secret parts of the command line with their redacted forms, longest first.
     secrets: Vec<(String, String)>,
     /// Phrases in messages, each with the text that replaces it.
     wording: &'static [(&'static str, &'static str)],
-    /// Whether the user was told what to do about a missing right.
+    /// Whether the advice about a missing permission was already printed.
     has_advised: bool,
 }
 
@@ -104,7 +99,7 @@ impl Session {
         let out = BufWriter::new(io::stdout());
         let out: Box<dyn Write + Send> = if terminals.stdout { Box::new(Guarded::output(out)) } else { Box::new(out) };
         let mut session = Session::new(out, Box::new(io::stderr()), terminals, environment, program, usage_exit);
-        // Standard error is for people even in a pipe, where it usually ends in a log.
+        // Escape standard error even in a pipe, because it usually ends up in a log.
         if terminals.stderr || !session.compat {
             session.err = Box::new(Guarded::errors(io::stderr()));
         }
@@ -155,9 +150,9 @@ impl Session {
         Session::new(Box::new(io::sink()), Box::new(io::sink()), Terminals::default(), environment, "tool".to_owned(), Exit::FAILURE)
     }
 
-    /// Prints on a terminal what a pipe gets, without optional notices and confirmations, because
-    /// `docker exec -it` gives a terminal to a tool whose output a script reads. Without a terminal
-    /// this changes nothing. The guards of profiles still apply, and still ask.
+    /// Treats a terminal as a pipe, without optional notices and confirmations, because `docker
+    /// exec -it` gives a terminal to a tool whose output a script reads. Without a terminal this
+    /// changes nothing. Profile guards still apply, and still prompt.
     ///
     /// A change that needs a confirmation fails without `--yes`, unless `kafka_never_asks` says that
     /// Kafka's tool makes the same change without one. Call this before [`Session::choose`].
@@ -189,9 +184,9 @@ impl Session {
         self.real_terminals.stdin && self.real_terminals.stderr
     }
 
-    /// Makes the broker on this machine the cluster of clients for which no flag, file, variable or
-    /// profile names one. It is for commands that Kafka does not have, so it also turns off
-    /// `KAFKA_CLI_COMPAT`. Call it before [`Session::choose`].
+    /// Defaults to the local broker if no flag, file, variable or profile selects a cluster. For
+    /// ottla-only commands, so it also turns off `KAFKA_CLI_COMPAT`. Call before
+    /// [`Session::choose`].
     pub fn default_to_local_broker(&mut self) {
         self.local_broker = Some(Arc::default());
         if std::mem::take(&mut self.compat) && !self.terminals.stderr {
@@ -208,8 +203,7 @@ impl Session {
         self.local_broker.as_ref().is_some_and(|local| local.is_absent(error))
     }
 
-    /// Applies the options that every tool has (`--output`, `--color`, `--quiet`, `--yes`,
-    /// `--profile`).
+    /// Applies the common options (`--output`, `--color`, `--quiet`, `--yes`, `--profile`).
     pub fn choose(&mut self, options: &Options) {
         let asked = if self.compat && !options.has("output") { None } else { options.last("output") };
         if self.is_script {
@@ -246,7 +240,7 @@ impl Session {
         self.asked_profile.as_deref()
     }
 
-    /// Sets the name of the cluster, which questions then contain.
+    /// Sets the cluster name to show in prompts.
     pub fn set_cluster(&mut self, name: Option<&str>) {
         self.cluster = name.map(str::to_owned);
     }
@@ -256,8 +250,7 @@ impl Session {
         &self.consent
     }
 
-    /// Writes the client's log messages to standard error if `KAFKA_LOG` selects some, for example
-    /// with `debug`.
+    /// Writes client logs to standard error if `KAFKA_LOG` is set, for example to `debug`.
     pub fn log_to_stderr(&mut self) {
         let Some(filter) = self.variable("KAFKA_LOG").filter(|filter| !filter.is_empty()) else { return };
         let parse =
@@ -267,14 +260,12 @@ impl Session {
             Err(problem) => return self.warn(format_args!("KAFKA_LOG has no effect: {problem}")),
         };
         let logging = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(self.terminals.stderr);
-        // A test process may call this twice. The second subscriber is refused, and the first
-        // continues. Errors while writing are ignored, because reporting them on standard error
-        // would panic.
+        // A test process may call this twice; the first subscriber stays. Write errors are ignored,
+        // because reporting them on standard error would panic.
         let _ = logging.log_internal_errors(false).event_format(loggers::Line).try_init();
     }
 
-    /// Lets messages speak in the form that the user has typed. They get these phrases replaced, and
-    /// begin with `program` if there is one.
+    /// Adapts messages to the command the user typed: replaces these phrases, and the program name.
     pub fn reword(&mut self, program: Option<String>, wording: &'static [(&'static str, &'static str)]) {
         self.program = program.unwrap_or_else(|| std::mem::take(&mut self.program));
         self.wording = wording;
@@ -341,13 +332,12 @@ impl Session {
         }
     }
 
-    /// Returns a name for a line of Kafka's text. A terminal gets a line break in it as an escape,
-    /// so that the name cannot pose as several lines.
+    /// Returns a name for plain output, escaped on a terminal so that it cannot span lines.
     pub fn shown(&self, name: &str) -> String {
         if self.real_terminals.stdout { printable(name) } else { name.to_owned() }
     }
 
-    /// Prints on standard error what a question is about: a heading, and a line for each name.
+    /// Lists the items that a prompt is about on standard error, under a heading.
     pub fn announce(&mut self, heading: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
         if self.skips_confirmations && self.is_script_on_terminal() {
             return Ok(());
@@ -357,8 +347,7 @@ impl Session {
         names.iter().try_for_each(|name| writeln!(self.err, "  {name}"))
     }
 
-    /// Returns a message on one line and without secrets. The first one about a missing right gets
-    /// advice.
+    /// Returns a message on one line, without secrets. The first authorization error gets advice.
     fn for_user(&mut self, message: String) -> Failure {
         let message = self.without_secrets(message);
         let message = self.wording.iter().fold(message, |message, (phrase, ours)| message.replace(phrase, ours));
@@ -371,9 +360,9 @@ impl Session {
         self.secrets.iter().fold(message, |message, (secret, hidden)| message.replace(secret, hidden))
     }
 
-    /// Returns the line for an error. A tool that stands in for Kafka's ends it with the exception,
-    /// which scripts search for. A terminal gets only the exception's name. The compatible mode keeps
-    /// Kafka's line as it is, and adds a second one in place of the stack trace.
+    /// Formats an error. Kafka-equivalent tools append the Java exception, which scripts search
+    /// for; a terminal gets only its name. Compatibility mode keeps Kafka's line unchanged, and
+    /// adds a second one in place of the stack trace.
     fn with_exception(&mut self, message: String, error: &anyhow::Error) -> String {
         let line = self.for_user(message).to_string();
         let stands_in = self.compat || self.program.starts_with("kafka-");
@@ -393,14 +382,14 @@ impl Session {
         }
     }
 
-    /// Prints an error after which the tool goes on, or ends with success.
+    /// Prints a non-fatal error.
     pub fn warn_of(&mut self, error: &anyhow::Error) {
         let line = self.with_exception(super::exit::one_line(error), error);
         let _ = writeln!(self.err, "{}: {line}", self.program);
     }
 
-    /// Prints the warnings of a client's configuration. The compatible mode leaves out those about
-    /// which Kafka's tools are silent although they do the same, because scripts count the lines.
+    /// Prints client config warnings. Compatibility mode omits those that Kafka's tools do not
+    /// print in the same situation, because scripts count the lines.
     pub fn warn_of_config<'a>(&mut self, warnings: impl IntoIterator<Item = &'a String>) {
         const ONLY_ADVICE: [&str; 2] = ["are not known and have no effect", "and other users can read it"];
         let wants_advice = (!self.compat || self.terminals.stderr) && !self.is_script_on_terminal();
@@ -411,7 +400,6 @@ impl Session {
         }
     }
 
-    /// Prints a line on standard error that is not an error.
     pub fn warn(&mut self, message: impl std::fmt::Display) {
         let message = self.for_user(message.to_string());
         // Standard error may be closed, which must not stop the work.
@@ -433,14 +421,13 @@ impl Session {
         clients.truncate(TRACKED_CLIENTS);
     }
 
-    /// Returns why a client cannot reach the advertised addresses, unless the user was told already.
+    /// Returns why a client cannot reach the advertised addresses, unless already reported.
     fn unreported_diagnosis(&mut self) -> Option<(UnreachableListeners, &'static str)> {
         let affected = self.clients.get_mut().iter().filter(|(client, _)| client.diagnosis().is_some());
         affected.map(|(client, flag)| Some((client.unreported_diagnosis()?, *flag))).collect::<Option<Vec<_>>>()?.pop()
     }
 
-    /// Prints an error on standard error as one line, and returns the exit code for it. After a
-    /// mistake in the arguments it also prints a hint about the help.
+    /// Prints an error as one line, plus a help hint for usage errors, and returns its exit code.
     pub fn report(&mut self, error: &anyhow::Error) -> Exit {
         let explained = error.downcast_ref::<ConnectError>().filter(|_| !self.compat).map(ConnectError::explained);
         let kafkas = error.downcast_ref::<Failure>().filter(|_| self.compat).map(|failure| failure.message.clone());
@@ -461,8 +448,7 @@ impl Session {
         }
         let line = self.with_exception(line, error);
         let usage = error.downcast_ref::<Usage>().is_some();
-        // Kafka's tools print the message without a prefix, and programs that read their standard
-        // error may look for that.
+        // Kafka's tools print the message without a prefix, and scripts may rely on that.
         let prefix = if self.compat { String::new() } else { format!("{}: ", self.program) };
         let _ = writeln!(self.err, "{prefix}{line}");
         if usage {
@@ -487,9 +473,8 @@ impl Session {
         }
     }
 
-    /// Asks the user before something is destroyed. Without a terminal nobody can answer. In that
-    /// case the call fails without `--yes` if the question is `needed`; otherwise it continues, as
-    /// scripts for Kafka's tools expect.
+    /// Prompts before a destructive change. Without a terminal, fails unless `--yes` is given if
+    /// the confirmation is `needed`; otherwise proceeds, as scripts for Kafka's tools expect.
     pub fn confirm(&mut self, question: &str, needed: bool) -> anyhow::Result<bool> {
         if self.yes || self.compat || self.skips_confirmations {
             return Ok(true);
@@ -514,8 +499,7 @@ impl Session {
         Ok(yes)
     }
 
-    /// Awaits `work`. Shows a spinner on a terminal, and after some seconds prints `notice` on
-    /// standard error.
+    /// Awaits `work` with a spinner, and prints `notice` on standard error if it is slow.
     pub fn patiently<'a, T>(&'a mut self, message: &str, notice: &'a str, work: impl Future<Output = T> + 'a) -> Accompanied<'a, T> {
         Accompanied::new(Box::pin(work), self.spinner_then_notice(message, notice))
     }
@@ -539,8 +523,7 @@ impl Session {
         Ok(())
     }
 
-    /// Awaits `work`. If it takes long, shows a spinner on standard error, provided that a user can
-    /// see it.
+    /// Awaits `work`. If it is slow and standard error is a terminal, shows a spinner.
     pub fn with_progress<'a, T>(&self, message: &str, work: impl Future<Output = T> + 'a) -> Accompanied<'a, T> {
         Accompanied::new(Box::pin(work), self.spinner(message))
     }
@@ -562,7 +545,6 @@ pub fn runtime() -> anyhow::Result<Runtime> {
 pub struct Runtime(tokio::runtime::Runtime);
 
 impl Runtime {
-    /// Runs a future until it ends.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         let mut output = None;
         let work: Boxed<'_, ()> = Box::pin(async { output = Some(future.await) });

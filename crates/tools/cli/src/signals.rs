@@ -18,9 +18,9 @@ use super::exit::Exit;
 /// The exit code after SIGHUP, which a tool gets when its terminal is closed.
 pub const HUNG_UP: Exit = Exit(129);
 
-/// How long a tool may go on computing after a signal, without getting to notice it.
+/// How long a tool may run without yielding after a signal before it counts as stuck.
 const GRACE: Duration = Duration::from_secs(5);
-/// How often it is looked at in that time. A suspended process so loses only one look.
+/// The number of checks during the grace period. Suspending the process costs only one.
 const LOOKS: u32 = 50;
 
 /// Listens for Ctrl-C and similar signals. Before it is created, they end the process as usual.
@@ -56,8 +56,8 @@ impl Signals {
         }
     }
 
-    /// Runs work to its end, and keeps a signal that comes meanwhile for [`Signals::next`]. Fails
-    /// with the exit code at a second signal, or when `patience` has passed since the first.
+    /// Runs `work` to completion, deferring a signal to [`Signals::next`]. Fails with the exit code
+    /// on a second signal, or when the timeout after the first expires.
     pub async fn let_finish<T>(&mut self, patience: Duration, work: impl Future<Output = T>) -> Result<T, Exit> {
         let mut work = pin!(work);
         let exit = tokio::select! {
@@ -75,9 +75,9 @@ impl Signals {
     }
 }
 
-/// Runs the work of a tool that decodes or encodes records. Work that listens for signals notices
-/// one only while it waits. If it computes through all of the `GRACE` instead, this ends the
-/// process. An orderly close waits for brokers, so it may take longer.
+/// Runs a tool that encodes or decodes records, and exits the process if it does not yield for
+/// `GRACE` after a signal, since it can handle signals only when it yields. A clean shutdown waits
+/// for brokers, so it may take longer.
 ///
 /// The runtime must have a thread of its own, and the work must listen for signals from its start.
 pub async fn end_if_stuck<T>(program: String, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
@@ -87,7 +87,7 @@ pub async fn end_if_stuck<T>(program: String, work: impl Future<Output = anyhow:
         tokio::spawn(watch(program, signals, Arc::clone(&turns)));
         std::future::pending().await
     };
-    // The work listens first, because it would miss a signal that only the watcher got.
+    // Poll the work first, so that it registers its signal handlers before the watchdog does.
     tokio::select! {
         biased;
         result = turns.count(work) => result,
@@ -105,7 +105,7 @@ async fn watch(program: String, mut signals: Signals, turns: Arc<Turns>) {
     std::process::exit(exit.0.into());
 }
 
-/// Counts how often some work has begun and ceased to compute. The count is odd while it computes.
+/// Counts the starts and ends of a future's polls. The count is odd during a poll.
 #[derive(Default)]
 struct Turns(AtomicUsize);
 
@@ -121,7 +121,7 @@ impl Turns {
         .await
     }
 
-    /// Waits until one turn has lasted for all [`LOOKS`].
+    /// Waits until a single poll has lasted through all [`LOOKS`].
     async fn until_stuck(&self, interval: Duration) {
         let (mut turn, mut looks) = (0, 0);
         while looks < LOOKS {
@@ -150,7 +150,7 @@ mod tests {
         turns.count(async { stuck.recv_timeout(Duration::from_secs(600)) }).await.unwrap();
     }
 
-    /// Both run on one thread, so each look falls between two turns, however slow the machine is.
+    /// Both run on one thread, so each check falls between two polls, however slow the machine is.
     #[tokio::test]
     async fn work_that_waits_is_not_stuck() {
         let turns = Turns::default();

@@ -1,9 +1,9 @@
-//! Stands between a tool and a terminal, so that the terminal obeys no name, value or record.
+//! Escapes terminal output, so that names, values and records cannot inject control sequences.
 //!
 //! Invariant: a session writes to a terminal only through a `Guarded` stream, which escapes every
-//! control character except line feeds and tabs. A tool needs to do nothing for that. The colours
-//! and cursor movements of the tools themselves pass because [`own`] puts them between two marks.
-//! The mark is random and never leaves the process, so no name can contain it.
+//! control character except line feeds and tabs. The tools' own colors and cursor movements pass
+//! because [`own`] wraps them in a marker. The marker is random and never leaves the process, so no
+//! name can contain it.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
@@ -12,12 +12,11 @@ use std::sync::OnceLock;
 use memchr::memmem;
 use ottla_wire::common::inert;
 
-/// The mark around the tools' own codes. It exists only if standard output is guarded, because
-/// nothing would remove it otherwise.
+/// The marker around trusted escape sequences. Set only if a `Guarded` stdout will strip it.
 static MARK: OnceLock<String> = OnceLock::new();
 
-/// Returns text for standard output whose control characters the terminal is meant to obey. The
-/// text must contain nothing that somebody else chose, and must be written in one piece.
+/// Marks escape sequences for standard output as trusted, so that they are not escaped. The text
+/// must contain no untrusted input, and must be written in one piece.
 pub fn own(codes: &str) -> String {
     let mark = MARK.get().map_or("", String::as_str);
     [mark, codes, mark].concat()
@@ -29,13 +28,12 @@ pub fn own_bytes(codes: &[u8]) -> Vec<u8> {
     [mark, codes, mark].concat()
 }
 
-/// Returns whether these bytes for standard output end with a line feed, of a tool's own or not.
+/// Returns whether this output ends with a line feed, ignoring the trusted-output marker.
 pub fn ends_line(bytes: &[u8]) -> bool {
     MARK.get().and_then(|mark| bytes.strip_suffix(mark.as_bytes())).unwrap_or(bytes).ends_with(b"\n")
 }
 
-/// Escapes the control characters in `text`, line breaks and tabs too. A group's id, for example,
-/// may contain any.
+/// Escapes all control characters, including newlines and tabs. A group id may contain any.
 pub fn printable(text: &str) -> String {
     inert::escaped(text, &[]).into_owned()
 }
@@ -44,13 +42,11 @@ pub fn printable(text: &str) -> String {
 pub(crate) struct Guarded<W>(W);
 
 impl<W: Write> Guarded<W> {
-    /// Guards standard output.
     pub(crate) fn output(out: W) -> Guarded<W> {
         MARK.get_or_init(|| format!("\u{1b}{:016x}", RandomState::new().hash_one(0)));
         Guarded(out)
     }
 
-    /// Guards standard error.
     pub(crate) fn errors(err: W) -> Guarded<W> {
         Guarded(err)
     }

@@ -4,8 +4,8 @@
 //! and ISO 8601 durations (`java.time.Duration.parse`). Beyond Kafka: shorter forms of RFC 3339, a
 //! date alone, `now`, `-2h`, `2h ago`, and milliseconds since 1970.
 //!
-//! Invariant: a text that could mean two things is refused, and the error says what was probably
-//! meant. Every option that deletes or moves by time reads its value with [`past`] or [`ago`].
+//! Invariant: ambiguous input is rejected, and the error says what was probably meant. Every option
+//! that deletes or moves by time reads its value with [`past`] or [`ago`].
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{Offset, TimeZone};
@@ -14,8 +14,7 @@ use jiff::{SignedDuration, Timestamp, Zoned};
 /// How far a time may be ahead and still count as the present, because clocks differ.
 const CLOCK_SKEW_MS: i64 = 2000;
 
-/// Parses a time as Kafka's tools do, and returns milliseconds since 1970. The error is the text of
-/// Java's exception.
+/// Parses a time as Kafka's tools do, into epoch milliseconds. Errors have Java's message.
 pub fn kafka_datetime(text: &str) -> Result<i64, String> {
     let Some((_, time)) = text.split_once('T') else {
         return Err("java.text.ParseException: Error parsing timestamp. It does not contain a 'T' according to ISO8601 format".to_owned());
@@ -29,8 +28,7 @@ pub fn kafka_datetime(text: &str) -> Result<i64, String> {
     rfc3339(&zoned).ok_or_else(unparseable)
 }
 
-/// Parses a time as people write it, and returns milliseconds since 1970. `now_ms` is the time to
-/// which "now" and "-2h" refer.
+/// Parses a human-friendly time into epoch milliseconds. "now" and "-2h" are relative to `now_ms`.
 pub fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
     let text = text.trim();
     if text == "now" {
@@ -54,8 +52,8 @@ pub fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
     })
 }
 
-/// Does the same as [`moment`] for a time up to which records are deleted or skipped. A time in the
-/// future would take all of them, so it is refused. `everything` is the flag that asks for that.
+/// Like [`moment`], for a time up to which records are deleted or skipped. A future time would
+/// select all records, so it is rejected, and the error suggests the flag `everything`.
 pub fn past(text: &str, now_ms: i64, everything: &str) -> Result<i64, String> {
     let ms = moment(text, now_ms)?;
     if ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
@@ -79,7 +77,7 @@ fn unsigned(text: &str) -> &str {
     text.trim().trim_start_matches(['-', '+']).trim_end_matches("ago").trim()
 }
 
-/// Returns what a number probably is, if it cannot be the milliseconds since 1970 of our time.
+/// Returns a hint if a number looks like a date or another unit rather than epoch milliseconds.
 pub fn other_unit(number: &str) -> Option<String> {
     if !number.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
@@ -169,8 +167,7 @@ pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
     if parts == 0 { Err(unparseable()) } else { Ok(sign * total_ms) }
 }
 
-/// Parses a duration in Kafka's form or as people write it (`90s`, `2h 30m`, `1d`), and returns
-/// milliseconds. A duration is never negative.
+/// Parses a non-negative duration, ISO 8601 or short (`90s`, `2h 30m`, `1d`), into milliseconds.
 pub fn duration_ms(text: &str) -> Result<i64, String> {
     let Some(length) = signed_duration(text) else {
         return Err(format!("'{text}' is not a duration; try 90s, 2h30m, 1d or P1DT2H3M4S"));
@@ -188,7 +185,7 @@ pub fn duration_ms(text: &str) -> Result<i64, String> {
     i64::try_from(length.as_millis()).map_err(|_| format!("'{text}' is out of range"))
 }
 
-/// Returns whether the text has the form of a duration, even if [`duration_ms`] refuses it.
+/// Returns whether the text has the form of a duration, even if [`duration_ms`] rejects it.
 pub fn is_duration(text: &str) -> bool {
     signed_duration(text).is_some()
 }
@@ -201,7 +198,7 @@ fn signed_duration(text: &str) -> Option<SignedDuration> {
     text.trim().parse::<jiff::Span>().ok()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()
 }
 
-/// Formats a time so that users can see how the tool has understood theirs.
+/// Formats a time in UTC and local time, so that users can verify how theirs was parsed.
 pub fn utc_and_local_text(ms: i64) -> String {
     format!("{}, local time {}", utc_text(ms), local_text(ms))
 }
@@ -222,8 +219,7 @@ pub fn local_text(ms: i64) -> String {
     }
 }
 
-/// Formats the time in the time zone of this machine without seconds and offset, as Java's
-/// `yyyy-MM-dd'T'HH:mm` does.
+/// Formats the local time like Java's `yyyy-MM-dd'T'HH:mm`.
 pub fn local_minute(ms: i64) -> String {
     match Timestamp::from_millisecond(ms) {
         Ok(timestamp) => timestamp.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string(),
@@ -265,8 +261,7 @@ impl TimeFormat {
         }
     }
 
-    /// Formats a time in milliseconds since 1970. The value -1 means that there is none, and stays
-    /// a number.
+    /// Formats epoch milliseconds. The value -1 means no timestamp, and stays a number.
     pub fn text(&self, ms: i64) -> String {
         let Some(timestamp) = Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0) else { return ms.to_string() };
         let local = |pattern: &str| timestamp.to_zoned(TimeZone::system()).strftime(pattern).to_string();
@@ -346,8 +341,7 @@ mod tests {
         assert_eq!(TimeFormat::Utc.text(-1), "-1");
         assert!(text("iso").unwrap_err().starts_with("'iso' is not a way to write times; try utc"));
         assert!(text("%!").unwrap_err().starts_with("'%!' is not a way to write times ("));
-        // The text depends on the time zone of the machine, so the test compares only the time that
-        // it means.
+        // The string depends on the local time zone, so compare the parsed instant.
         assert_eq!(text("local").unwrap().parse::<Timestamp>().unwrap().as_millisecond(), MOMENT + 7);
     }
 }

@@ -1,4 +1,4 @@
-//! What each of Kafka's tools defines.
+//! The definition of a tool: its name, arguments and entry point.
 
 use clap::Command;
 
@@ -11,14 +11,12 @@ use crate::session::Session;
 pub enum Parser {
     /// Help is printed on standard error and counts as a failure.
     Jopt,
-    /// Works like `Jopt`, but a call without arguments prints which arguments are missing, and no
-    /// help.
+    /// Like `Jopt`, but without arguments it prints the missing ones instead of the help.
     JoptWithRequired,
     /// Help is printed on standard output and counts as a success. There is no `--version`, and
     /// users may shorten the names of flags.
     Argparse4j,
-    /// Works like `Argparse4j`, but help counts as a failure, because the tool parses with
-    /// `parseArgsOrFail`.
+    /// Like `Argparse4j`, but help counts as a failure, because the tool uses `parseArgsOrFail`.
     Argparse4jOrFail,
 }
 

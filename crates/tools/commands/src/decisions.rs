@@ -1,5 +1,4 @@
-//! What the tools decide, without their arguments and their output. The console calls it, so that a
-//! click and its command do the same.
+//! The tools' logic without argument parsing or output, so that the console behaves like the CLI.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,10 +23,10 @@ use ottla_security::acl::Resource;
 use ottla_wire::protocol::acls::ResourceType;
 use serde_json::Value;
 
-/// A transaction that no coordinator knows hangs once it is this old.
+/// The age at which a transaction that no coordinator knows counts as hanging.
 pub const HANGS_AFTER_MS: i64 = crate::health::OLD_AFTER_MS;
 
-/// Keeps what a tool says on standard error.
+/// Captures a tool's standard error.
 #[derive(Clone, Default)]
 struct Notices(Rc<RefCell<Vec<u8>>>);
 
@@ -153,7 +152,7 @@ pub fn election_outlook(election_type: ElectionType, partition: &TopicPartitionI
     ottla_admin_tools::leader_election::outlook(election_type, partition)
 }
 
-/// Refuses moves that would lose a replica, and returns the warnings about the others. A move
+/// Rejects moves that would lose a replica, and returns the warnings about the others. A move
 /// without targets is cancelled.
 pub async fn check_moves(admin: &Admin, moves: &[(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)]) -> anyhow::Result<Vec<String>> {
     let (registered, running) = (Registered::of(admin).await?, admin.list_partition_reassignments(None).await?);
@@ -174,7 +173,7 @@ pub async fn check_moves(admin: &Admin, moves: &[(TopicPartition, TopicPartition
     Ok(notices.lines())
 }
 
-/// Returns what `kafka-acls --explain --output json` prints about the access that `asked` would allow.
+/// Returns the JSON of `kafka-acls --explain` for the access that `asked` would allow.
 pub fn explain_access(acls: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> anyhow::Result<Value> {
     Ok(explain::answer(acls, has_networks, asked, program)?)
 }

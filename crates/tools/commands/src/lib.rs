@@ -1,20 +1,18 @@
-//! The command-line tools: `kafka-topics`, `kafka-console-producer`, `kafka-console-consumer`,
-//! `kafka-consumer-groups` and others. They also run as `ottla topics`, `ottla console-producer`
-//! and so on, and behind the short commands such as `ottla consume orders` (`short`).
+//! The command-line entry point of `ottla`. It dispatches to Kafka's tools (`kafka-topics` or
+//! `ottla topics`), and implements the short commands (`ottla consume orders`) and the ottla-only
+//! commands such as `browse`, `check`, `copy` and `health`.
 //!
-//! [`ottla`] finds the tool in `TOOLS` by the name of the executable, or by the first argument
-//! after `ottla`. `tool` parses the arguments and runs the tool in a `Session`, which has the
-//! streams, the terminal and the environment. The tool prints its result with `output` and returns
-//! an [`Exit`]. Arguments, sessions, connections and output are in the crate `ottla-cli`, and the
-//! tools that handle single records in `ottla-record-tools`.
+//! [`ottla`] finds the tool in `TOOLS` by the executable's name or the first argument. `tool`
+//! parses the arguments and runs it, which returns an [`Exit`]. Arguments, sessions, connections
+//! and output are in `ottla-cli`; Kafka's tools are in `ottla-admin-tools` and
+//! `ottla-record-tools`.
 //!
 //! Invariant: flags, plain results and their order are Kafka's. Beyond Kafka, errors are one line
 //! on standard error with a non-zero exit code, a dry run changes nothing, names take precedence
 //! over patterns, and there are JSON and tables on a terminal. `KAFKA_CLI_COMPAT=4.3` turns off the
-//! differences in standard output and exit codes. Invariant: tools use only `client`, `security`,
-//! `schema`, `serdes`, `protocol`, `common`, and the definitions of configs in `metadata`. Tools
-//! that work on a data directory without a broker also use `storage`, `raft` and the rest of
-//! `metadata`. No tool uses the broker's modules.
+//! differences in standard output and exit codes. Invariant: tools reach a running cluster only as
+//! clients. Offline tools read data directories and buckets directly. No tool depends on the node
+//! crate.
 
 // The commands that only `ottla` has.
 mod browse;
@@ -44,7 +42,6 @@ use std::process::ExitCode;
 use clap::Command;
 use ottla_wire::internal::SharedSort;
 
-// The tools reach these modules of other crates as `ottla_cli::args`, `ottla_client` and so on.
 use ottla_admin_tools::{
     acls, broker_api_versions, client_compatibility, client_metrics, cluster, configs, consumer_groups, delegation_tokens, delete_records,
     features, get_offsets, groups, java_class, leader_election, log_dirs, metadata_quorum, metadata_shell, reassign_partitions, run_class,
@@ -130,8 +127,7 @@ pub fn main_of(name: &str, args: impl IntoIterator<Item = OsString>) -> ExitCode
     }
 }
 
-/// Returns the tool for a program name such as `kafka-topics`, `/usr/bin/kafka-topics.sh` or
-/// `kafka-topics.exe`.
+/// Returns the tool for a name like `kafka-topics`, `/bin/kafka-topics.sh` or `kafka-topics.exe`.
 fn by_program_name(called: &OsString) -> Option<&'static Tool> {
     let name = Path::new(called).file_name()?.to_str()?;
     let name = [".sh", ".bat", ".exe"].iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
@@ -185,14 +181,13 @@ pub struct OwnCommand {
 
 /// A command of `ottla` that this module implements.
 struct BuiltIn {
-    /// Defines the arguments. If the definition hides the command, it is missing in the overview,
-    /// the completions and the man pages.
+    /// Defines the arguments. A hidden command is omitted from help, completions and man pages.
     command: fn() -> Command,
     /// Runs the command with the words after its name.
     run: fn(&mut Session, &[OsString], &Executable) -> anyhow::Result<Exit>,
 }
 
-/// What a built-in command can use of the executable around it.
+/// What the embedding executable provides to built-in commands.
 struct Executable<'a> {
     /// All commands that are not tools.
     commands: &'a [OwnCommand],
@@ -200,7 +195,7 @@ struct Executable<'a> {
     check_start: Option<check::CheckStart>,
 }
 
-/// What the executable and the console need of this crate beyond its API. Any release may change it.
+/// Internal items for the executable and the console. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
     use std::collections::BTreeMap;
@@ -224,14 +219,14 @@ pub mod internal {
         pub use ottla_admin_tools::keeper::*;
     }
 
-    /// As [`crate::ottla`], for an executable with a node, whose start `ottla check` can then check.
-    /// `commit` is that of the source, or empty. Only the executable knows it, so that a new commit
-    /// does not compile this crate again.
+    /// Like [`crate::ottla`], for an executable with a broker, which enables `ottla check
+    /// --config`. `commit` is the Git commit or empty; it is passed in so that commits do not
+    /// rebuild this crate.
     pub fn ottla_with_node(args: Vec<OsString>, others: &[OwnCommand], check_start: CheckStart, commit: &str) -> ExitCode {
         crate::run_ottla(args, others, Some(check_start), commit)
     }
 
-    /// Splits half a command line as bash, zsh, fish and PowerShell would, for tests and fuzzers.
+    /// Splits a partial command line as bash, zsh, fish and PowerShell do, for tests and fuzzers.
     pub fn words_in_each_shell(line: &str, variables: &BTreeMap<String, String>) -> Vec<Vec<String>> {
         crate::names::words_in_each_shell(line, variables)
     }
@@ -268,7 +263,7 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
     let mut args: Vec<OsString> = args.collect();
     let shows_class = java_class::strip(&mut args);
     if let Some(tool) = by_program_name(&called) {
-        // A program that only embeds the tools may not expect to be started again.
+        // A program that only embeds the tools may not expect to be re-executed.
         if !shows_class && check_start.is_some() {
             java_class::show(tool.name, &called, &args);
         }
@@ -309,8 +304,8 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
             ottla_security::allow_commands();
             (built_in.run)(&mut session, &rest, &Executable { commands: &described, check_start })
         }
-        // The completions of the shells call this. It allows no command for a secret, because the Tab
-        // key must not ask for a passphrase or a fingerprint.
+        // Shell completion calls this. Credential commands are disabled, because the Tab key must
+        // not prompt for a passphrase or a fingerprint.
         (None, "complete") => names::run(&mut session, &rest, &described),
         (None, "-V" | "--version" | "-version") => ottla_cli::help::version_with_commit(&mut session, commit),
         (None, "help" | "-h" | "--help" | "-help") => overview(&mut session, &described, rest.iter().any(|word| word == "--all")),

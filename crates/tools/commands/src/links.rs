@@ -94,7 +94,6 @@ fn install(program: &Path, name: &str, path: &Path) -> io::Result<()> {
     File::options().write(true).create_new(true).mode(0o755).open(path)?.write_all(&script)
 }
 
-/// Returns whether shells find programs in this directory.
 fn is_on_path(session: &Session, dir: &Path) -> bool {
     let dir = fs::canonicalize(dir).ok();
     std::env::split_paths(session.variable("PATH").unwrap_or_default()).any(|entry| fs::canonicalize(entry).ok() == dir)

@@ -1,5 +1,4 @@
-//! Prints `ottla --help` and `ottla help --all`, and finds the command that a user meant by an
-//! unknown word.
+//! Prints `ottla --help` and `ottla help --all`, and suggests a command for an unknown one.
 
 use std::io::{self, Write};
 
@@ -11,8 +10,7 @@ use ottla_wire::common::suggest;
 /// A command, its purpose and, if it is a short command, Kafka's tool behind it.
 type Row = (&'static str, &'static str, &'static str);
 
-/// The commands of `ottla --help`. The whole text must fit on a screen of 24 lines, together with
-/// the next prompt.
+/// The commands of `ottla --help`. The text and the next shell prompt must fit in 24 lines.
 const EVERYDAY: &[(&str, &[Row])] = &[
     (
         "Common commands",
@@ -111,7 +109,7 @@ const SYNONYMS: &[(&[&str], &str)] = &[
 ];
 
 const COLUMNS: usize = 79;
-/// The width of a purpose that is followed by the name of Kafka's tool.
+/// The width of a description that is followed by the name of Kafka's tool.
 const PURPOSE_COLUMNS: usize = 37;
 
 /// A title, and the name and purpose of each command below it.
@@ -157,7 +155,6 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the error for a word that is not a command.
 pub(super) fn unknown_command(word: &str, commands: &[(String, String)]) -> Usage {
     let synonym = SYNONYMS.iter().find(|(words, _)| words.contains(&word)).map(|(_, command)| *command);
     match synonym.or_else(|| suggest::closest(word, commands.iter().map(|(name, _)| name.as_str()))) {

@@ -20,11 +20,10 @@ use ottla_security::internal::{PASSWORD_COMMAND, TOKEN_COMMAND, split_command};
 use ottla_wire::internal::Collect;
 use serde_json::json;
 
-/// How long `create` and `use` wait for the cluster of a profile with a guard.
+/// How long `create` and `use` wait for the cluster of a read-only or confirm-first profile.
 const MEET_WITHIN: Duration = Duration::from_secs(2);
 
-/// Connects to the cluster of a profile that has a guard, so that the guard learns the cluster's
-/// id.
+/// Connects to a protected profile's cluster to cache its id.
 fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
     if !(entry.read_only || entry.ask_first) || entry.merged().is_ok_and(|properties| is_only_registry(&properties)) {
         return Ok(());
@@ -32,7 +31,7 @@ fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
     let config = active(session, Some(name)).ok().and_then(|it| ClientConfig::builder(ClientKind::Admin).profile_from(it).build().ok());
     let runtime = runtime()?;
     let met = config.is_some_and(|config| {
-        // A command may ask for a passphrase, and must not outlive this call at the terminal.
+        // A credential command may prompt for a passphrase, and must not outlive this process.
         runtime.block_on(async {
             prepare_login(&config).await.is_ok() && matches!(tokio::time::timeout(MEET_WITHIN, Admin::connect(&config)).await, Ok(Ok(_)))
         })
@@ -50,7 +49,7 @@ fn is_only_registry(properties: &BTreeMap<String, String>) -> bool {
     has("schema.registry.url") && !["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"].into_iter().any(has)
 }
 
-/// Warns if a variable keeps the tools from using the profile in use.
+/// Warns if an environment variable overrides the current profile.
 fn warn_of_variables(session: &mut Session, profiles: &Profiles) {
     let Some(current) = &profiles.current else { return };
     let overriding = ["KAFKA_PROFILE", "KAFKA_BOOTSTRAP_SERVERS"].into_iter().find_map(|name| {
@@ -220,7 +219,7 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
     for (flag, key) in [("password-command", PASSWORD_COMMAND), ("token-command", TOKEN_COMMAND)] {
         let Some(line) = options.value(flag)? else { continue };
         let words = split_command(line).map_err(|problem| Usage(format!("--{flag}: {problem}")))?;
-        // The tools will run in other directories, where the same path would be another program.
+        // Tools run in other directories, where a relative path would be another program.
         if words[0].contains('/') && !words[0].starts_with('/') {
             return Err(Usage(format!("--{flag} has a relative path; use an absolute one")).into());
         }

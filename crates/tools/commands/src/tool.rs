@@ -1,4 +1,4 @@
-//! The steps from a tool's arguments to its work.
+//! Parses a tool's arguments, handles `--help` and `--version`, and runs it.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -50,9 +50,8 @@ pub(crate) fn parse_and_run(
         return Ok(exit);
     }
     if options.has("version") {
-        // Of Kafka's tools that use argparse4j, only one has `--version`, with the short form `-v`.
-        // Tools that accept arguments without names count them before they look for `--version`, so
-        // they refuse it too.
+        // Of Kafka's argparse4j tools, only one has `--version` (`-v`). Tools with positional
+        // arguments count them before they look for `--version`, so they reject it too.
         let has_version = command.get_arguments().any(|arg| arg.get_id() == "version" && arg.get_all_aliases().is_some());
         return if has_version && session.compat() {
             writeln!(session.out, "{KAFKA_VERSION} (Commit:{KAFKA_COMMIT})")?;
@@ -76,8 +75,7 @@ pub(crate) fn parse_and_run(
     run(tool, session, &options)
 }
 
-/// Every value of `KAFKA_CLI_COMPAT` gives the output of 4.3, so one that names another release
-/// promises too much.
+/// Warns if `KAFKA_CLI_COMPAT` names another release, because every value gives 4.3's output.
 fn warn_of_other_release(session: &mut Session) {
     let asked = session.variable("KAFKA_CLI_COMPAT").unwrap_or_default().to_owned();
     if session.compat() && asked.contains('.') && !asked.split('.').take(2).eq(["4", "3"]) {
@@ -86,7 +84,7 @@ fn warn_of_other_release(session: &mut Session) {
     }
 }
 
-/// Runs a tool with options that the session has already chosen from.
+/// Runs a tool whose common options were already applied to the session.
 pub(crate) fn run(tool: &Tool, session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     ottla_security::allow_commands();
     for notice in options.notices() {
@@ -97,8 +95,7 @@ pub(crate) fn run(tool: &Tool, session: &mut Session, options: &Options) -> anyh
     (tool.run)(session, options)
 }
 
-/// Parses the words after the name of a command that only `ottla` has. Returns `None` if it has
-/// answered `--help` or `--version`.
+/// Parses an ottla-only command's arguments. Returns `None` after `--help` or `--version`.
 pub(crate) fn parse_own(session: &mut Session, command: Command, words: &[OsString]) -> anyhow::Result<Option<Options>> {
     let words = args::utf8(words.iter().cloned())?;
     session.hide_secrets_of(&words);
@@ -151,7 +148,7 @@ mod tests {
                     Options::parse(command.clone(), &[word], false).map(|options| options.occurrences(&[long.as_str()]).len())
                 };
                 let expected = meaning(&long);
-                // The consumer tells by the value whether `--key` is this abbreviation.
+                // The console consumer decides by the value whether `--key` is an abbreviation.
                 let is_own_flag = |typed: &&str| (name, *typed) == ("kafka-console-consumer", "key");
                 for typed in (shortest..long.len()).map(|length| &long[..length]).filter(|typed| !is_own_flag(typed)) {
                     assert_eq!(meaning(typed), expected, "{name} --{typed}: list the new flag in crates/tools/cli/src/args/later.rs");

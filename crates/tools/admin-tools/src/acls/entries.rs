@@ -14,7 +14,6 @@ use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, R
 
 use super::options::{in_pascal_case, pattern_type};
 
-/// Access control entries by the resource that they apply to.
 pub(super) type Entries = BTreeMap<ResourcePattern, BTreeSet<AccessControlEntry>>;
 
 /// The flags that name resources, each with the type of its resources.
@@ -26,7 +25,7 @@ pub(super) const RESOURCES: [(&str, ResourceType); 5] = [
     ("user-principal", ResourceType::User),
 ];
 
-/// Returns the filter that finds a resource, or one entry of it.
+/// Returns the ACL filter that matches a resource, or one entry of it.
 pub(super) fn filter(pattern: &ResourcePattern, entry: Option<&AccessControlEntry>) -> AclBindingFilter {
     AclBindingFilter {
         resource_type: pattern.resource_type,
@@ -36,7 +35,6 @@ pub(super) fn filter(pattern: &ResourcePattern, entry: Option<&AccessControlEntr
     }
 }
 
-/// Returns the resources that the arguments name.
 pub(super) fn resources(options: &Options) -> Result<BTreeSet<ResourcePattern>, Usage> {
     let pattern_type = pattern_type(options)?;
     let mut resources = BTreeSet::new();
@@ -89,7 +87,6 @@ pub(super) fn entries(options: &Options) -> anyhow::Result<Entries> {
     Ok(entries)
 }
 
-/// Returns the resources that the arguments name, or an error if they name none.
 fn named(options: &Options) -> Result<BTreeSet<ResourcePattern>, Usage> {
     let resources = resources(options)?;
     if !resources.is_empty() {
@@ -123,7 +120,7 @@ fn parse_operation(options: &Options, name: &str) -> Option<AclOperation> {
 
 fn with_operations(options: &Options, operations: &[AclOperation]) -> anyhow::Result<BTreeSet<AccessControlEntry>> {
     let mut entries = BTreeSet::new();
-    // `--explain` asks about the entries that `--add` would give to its principals.
+    // `--explain` checks the entries that `--add` would create for its principals.
     let allowed = if options.has("explain") { "principal" } else { "allow-principal" };
     let sides = [(allowed, "allow-host", AclPermissionType::Allow), ("deny-principal", "deny-host", AclPermissionType::Deny)];
     for (principals, hosts, permission_type) in sides {
@@ -156,7 +153,7 @@ pub(super) fn principals(options: &Options, flag: &str) -> Result<BTreeSet<Strin
     texts.map(check).collect()
 }
 
-/// Returns an error if a resource does not have an operation that was named for it.
+/// Returns an error if a resource type does not support an operation that was given for it.
 fn validate(options: &Options, entries: &Entries) -> Result<(), Usage> {
     for (resource, entries) in entries {
         let known = resource.resource_type.operations();

@@ -1,8 +1,8 @@
-//! `kafka-acls --explain` says whether the ACLs allow an operation, which one decides, which ones
+//! `kafka-acls --explain` shows whether the ACLs allow an operation, which ACL decides, which ones
 //! nearly match, and which commands would allow it.
 //!
-//! It applies the brokers' own rule to the ACLs that they list. Brokers do not show `super.users`
-//! and `allow.everyone.if.no.acl.found`, so the answer says where these would change it.
+//! It applies the brokers' authorization logic to the listed ACLs. Brokers do not expose
+//! `super.users` and `allow.everyone.if.no.acl.found`, so the output notes where they matter.
 
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 use super::entries;
 use super::options::in_pascal_case;
 
-/// Asks whether a principal may do one thing.
+/// One access to check: a principal's operation on a resource.
 pub(super) struct Question {
     principal: Principal,
     /// The client's address. With `*` only the ACLs for all hosts count.
@@ -36,7 +36,7 @@ pub(super) struct Question {
     pattern: ResourcePattern,
 }
 
-/// Returns a question for each combination of the principals, resources and operations.
+/// Returns a query for each combination of the principals, resources and operations.
 pub(super) fn questions(options: &Options) -> anyhow::Result<Vec<Question>> {
     let host = match options.value("host")? {
         None => WILDCARD.to_owned(),
@@ -62,12 +62,12 @@ impl Question {
         Resource { resource_type: self.pattern.resource_type, name: &self.pattern.name }
     }
 
-    /// Returns whether the resource, the principal, the host and the operation of an ACL fit.
+    /// Returns whether the resource, the principal, the host and the operation of an ACL match.
     fn fits(&self, authorizer: &Authorizer, acl: &Acl) -> [bool; 4] {
         [acl.is_about(self.resource()), acl.is_for(&self.principal), authorizer.matches_host(acl, &self.host), acl.covers(self.operation)]
     }
 
-    /// Returns the narrowest ACL that allows what is asked.
+    /// Returns the narrowest ACL that allows this access.
     fn acl(&self) -> Acl {
         let (principal, host) = (self.principal.to_string(), self.host.clone());
         let entry = AccessControlEntry { principal, host, operation: self.operation, permission_type: Allow };
@@ -119,7 +119,7 @@ struct Answer<'a> {
     question: &'a Question,
     decision: Decision<'a>,
     resource_has_acls: bool,
-    /// The ACLs that would decide otherwise but for one detail, each with that detail.
+    /// The ACLs that would change the decision except for one mismatch, each with that mismatch.
     near_misses: Vec<(&'a Acl, String)>,
     /// The commands that together allow the operation.
     commands: Vec<String>,
@@ -205,8 +205,7 @@ fn authorizer_of(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Au
     (acls, authorizer)
 }
 
-/// Returns what `--output json` prints about the access that `asked` would allow. `program` begins
-/// the commands.
+/// Explains, as JSON, the access that `asked` would allow. Suggested commands start with `program`.
 pub fn answer(bindings: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> Result<Value, Usage> {
     let AclBinding { pattern, entry: AccessControlEntry { principal, host, operation, .. } } = asked;
     let principal = Principal::parse(&principal).ok_or_else(|| Usage::new("use the format User:alice"))?;

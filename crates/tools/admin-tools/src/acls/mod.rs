@@ -1,4 +1,4 @@
-//! `kafka-acls` lists, adds and removes the rules that say who may do what with which resource.
+//! `kafka-acls` lists, adds and removes access control lists (ACLs).
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: errors go to standard error, and all
 //! output is sorted. Beyond Kafka: `--explain`, `--dry-run`, and a list of the entries that a
@@ -47,7 +47,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Returns whether Kafka's tool prints its usage for this error. It does not for values that it
-/// parses only while it does its work.
+/// parses after validating the arguments.
 fn is_usage_for_kafka(error: &anyhow::Error) -> bool {
     let found_late = |text: &str| text.starts_with("Cannot parse argument '") || text.starts_with("Found multiple arguments for option ");
     error.downcast_ref::<Usage>().is_some_and(|usage| !found_late(&usage.0))
@@ -124,8 +124,8 @@ fn warn_of_types(session: &mut Session, entries: &Entries) {
     }
 }
 
-/// Warns about networks that brokers may accept although they match no client. `--host` of the
-/// short commands refuses them, as it refuses every host without effect.
+/// Warns about networks that brokers may accept although they match no client. The `--host` flag of
+/// the `ottla` subcommands rejects them, like every host without effect.
 async fn check_networks(session: &mut Session, options: &Options, admin: &Admin, entries: &Entries) -> anyhow::Result<()> {
     let refuses = options.is_short() && options.typed().iter().any(|word| word.split('=').next() == Some("--host"));
     let mut acls = Vec::new();
@@ -159,7 +159,7 @@ fn lines<'a>(entries: impl IntoIterator<Item = &'a AccessControlEntry>) -> Strin
     entries.into_iter().map(|entry| format!("\t{}", entry_text(entry))).collect::<Vec<_>>().join("\n")
 }
 
-/// Formats a resource and its entries for a change. `shown` returns a line as the stream gets it.
+/// Formats a resource and the entries to change. `shown` prepares a line for the output stream.
 fn change_text<'a>(
     resource: &ResourcePattern,
     entries: impl IntoIterator<Item = &'a AccessControlEntry>,
@@ -305,8 +305,7 @@ async fn add(session: &mut Session, admin: &Admin, entries: &Entries, dry_run: b
     Ok(Exit::SUCCESS)
 }
 
-/// Returns the filters for the entries to remove. A resource without entries gets a filter for all
-/// that it has.
+/// Returns the filters for the entries to remove. A resource without entries matches all its ACLs.
 fn filters(entries: &Entries) -> BTreeMap<&ResourcePattern, Vec<AclBindingFilter>> {
     let of = |resource: &ResourcePattern, entries: &BTreeSet<AccessControlEntry>| match entries.is_empty() {
         true => vec![entries::filter(resource, None)],
@@ -365,7 +364,7 @@ async fn remove(session: &mut Session, admin: &Admin, entries: &Entries, force: 
     Ok(Exit::SUCCESS)
 }
 
-/// Removes entries as Kafka's tool does, which asks a question for each resource.
+/// Removes entries as Kafka's tool does, with a confirmation prompt for each resource.
 async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &Entries, force: bool) -> anyhow::Result<Exit> {
     for (resource, filters) in filters(entries) {
         if !force {
@@ -395,5 +394,5 @@ async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &Entries
     Ok(Exit::SUCCESS)
 }
 
-/// Java's message when the tool asks a question and there is no terminal.
+/// Java's message for a prompt without a terminal.
 const NO_CONSOLE: &str = "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";

@@ -119,7 +119,7 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
         ));
     }
     if action == Action::Remove && !session.compat() && !options.has("allow-principal") && !options.has("deny-principal") {
-        // Kafka's tool ignores these flags then, and also removes the entries that deny.
+        // Without a principal, Kafka's tool ignores these flags and also removes the DENY entries.
         let is_all = options.values("operation").iter().all(|name| name.eq_ignore_ascii_case("all"));
         let narrows = |name: &&str| options.has(name) && !(*name == "operation" && is_all);
         if let Some(name) = ["operation", "allow-host", "deny-host", "producer", "consumer"].into_iter().find(narrows) {
@@ -128,7 +128,8 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
         }
     }
     for (host, principal) in [("allow-host", "allow-principal"), ("deny-host", "deny-principal")] {
-        // Kafka's tool ignores the host then, and changes the other side's entries for all hosts.
+        // Kafka's tool ignores a host without its principal flag, and changes the entries of the
+        // other permission type for all hosts.
         if !session.compat() && options.has(host) && !options.has(principal) {
             return Err(Usage(format!("--{host} has no effect without --{principal}; add that option, or remove the host")));
         }
@@ -139,8 +140,7 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
     Ok(action)
 }
 
-/// Returns the pattern type of the resources. Kafka's tool reports a wrong type only while it does
-/// its work.
+/// Parses `--resource-pattern-type`. Kafka's tool reports an invalid one only during execution.
 pub(super) fn pattern_type(options: &Options) -> Result<PatternType, Usage> {
     let Some(text) = options.value("resource-pattern-type")? else { return Ok(PatternType::Literal) };
     let found = PatternType::ALL.iter().copied().find(|it| it.name().eq_ignore_ascii_case(text));

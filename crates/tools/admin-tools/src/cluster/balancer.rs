@@ -18,7 +18,7 @@ use crate::moves::start::{PATIENCE, PAUSE};
 
 const PAUSED: &str = "balancer.paused";
 
-/// The most planned and ended moves in the table. JSON has more.
+/// The maximum number of planned and finished moves in the table. JSON has more.
 const SHOWN: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Verb) -> any
     Ok(Exit::SUCCESS)
 }
 
-/// Returns the status once it shows the change.
+/// Pauses or resumes the balancer, and returns its status once that reflects the change.
 async fn set_paused(session: &mut Session, admin: &Admin, is_paused: bool) -> anyhow::Result<Value> {
     let change = AlterConfigOp { name: PAUSED.to_owned(), type_: AlterConfigOpType::Set, value: Some(is_paused.to_string()) };
     let changes = BTreeMap::from([(ConfigResource::new(ConfigResourceType::Broker, String::new()), vec![change])]);

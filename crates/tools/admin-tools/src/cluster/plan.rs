@@ -1,7 +1,7 @@
 //! Plans `add-broker`, `drain` and `decommission`. It only reads, so a dry run ends after it.
 //!
-//! The plan starts from the cluster as it is, including the moves under way. That is how a command
-//! continues after an interruption.
+//! The plan starts from the cluster's current state, including ongoing reassignments, so a command
+//! can resume after an interruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,6 @@ pub(super) enum Goal {
     Decommission,
 }
 
-/// What the user asks for.
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) goal: Goal,
@@ -39,10 +38,9 @@ pub(super) struct Request {
     pub(super) is_dry_run: bool,
 }
 
-/// The steps that lead to the goal.
 #[derive(Debug)]
 pub(super) struct Plan {
-    /// The moves under way come first.
+    /// The planned moves, ongoing reassignments first.
     pub(super) summary: Summary,
     /// The brokers to cordon or, if they are added, to uncordon.
     pub(super) cordons: Vec<i32>,
@@ -60,13 +58,13 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request
     guard::check_listed(&registered, &placements, &[])?;
     if request.goal == Goal::Decommission
         && let Err(unknown) = request.ids.iter().try_for_each(|id| check_exists(*id, &registered, &placements))
-        // A run that has unregistered the broker may have had to leave the throttle of another.
+        // An earlier run may have unregistered this broker but left another broker's throttle.
         && Throttles::read(session, admin, topics.clone(), &[], None).await?.is_empty()
     {
         return Err(unknown.into());
     }
     check(request, &registered, &disks, &under_way, &placements, &topics)?;
-    // Only a broker that answers names the topics that the user may not describe.
+    // Only a responding broker reveals the topics that the user may not describe.
     let silent = request.ids.iter().copied().find(|id| request.goal != Goal::Add && !disks.held.contains_key(id));
     if let Some(id) = silent {
         check_login(admin, id).await?;
@@ -126,7 +124,7 @@ async fn check_login(admin: &Admin, id: i32) -> Result<(), Failure> {
     Err(failure.advise("connect as a user who does, or start the broker; if you know it is empty, use 'unregister'"))
 }
 
-/// Returns the brokers whose `cordoned.log.dirs` must change, and opens the added ones in `disks`.
+/// Returns the brokers whose `cordoned.log.dirs` must change. Uncordons added brokers in `disks`.
 async fn cordons(session: &mut Session, admin: &Admin, request: &Request, disks: &mut Disks) -> anyhow::Result<Vec<i32>> {
     let mut cordons = Vec::new();
     for &id in &request.ids {
@@ -168,7 +166,7 @@ fn moves(request: &Request, disks: &Disks, under_way: &UnderWay, placements: &[P
         }
     }
     let must_leave = |replicas: &[i32]| !is_adding && replicas.iter().any(|id| request.ids.contains(id));
-    // A partition that moves is planned from where it is going, and copied from where it was.
+    // For an ongoing reassignment, plan from its target replicas but copy from its original ones.
     let (mut current, mut chosen, mut others) = (Assignment::new(), Assignment::new(), Assignment::new());
     for placement in placements {
         let (from, mut to) = match under_way.get(&placement.partition) {
@@ -178,7 +176,7 @@ fn moves(request: &Request, disks: &Disks, under_way: &UnderWay, placements: &[P
         if must_leave(&from) {
             guard::check_source(placement)?;
         } else if must_leave(&to) && from.len() == to.len() {
-            // To take back a move onto a drained broker copies nothing.
+            // Reverting a move onto a drained broker copies no data.
             to.clone_from(&from);
         }
         let may_move = if is_adding { placement.leader.is_some() } else { must_leave(&to) };
@@ -188,7 +186,7 @@ fn moves(request: &Request, disks: &Disks, under_way: &UnderWay, placements: &[P
     }
     let mut proposed = spread(&chosen, &others, &disks.sizes, &brokers, Wish { replication_factor: None, is_even: is_adding })?;
     proposed.append(&mut others);
-    // Without this, a move that is taken back would look like no change.
+    // Without this, a reverted move would look like no change.
     for (partition, it) in under_way {
         if let Some(from) = current.get_mut(partition).filter(|from| proposed.get(partition) == Some(&**from)) {
             from.clone_from(&it.replicas);

@@ -1,8 +1,8 @@
-//! `rebalance` replaces lost replicas, relieves full volumes, and evens out racks, leaders and load.
-//! It uses only Kafka's requests, so it works on any cluster.
+//! `rebalance` replaces lost replicas, frees space on full volumes, and balances racks, leaders and
+//! load. It uses only Kafka's requests, so it works on any cluster.
 //!
-//! The crate `balance` decides. [`survey`] gives it the cluster, [`rounds`] sends what it asks for,
-//! and [`show`] prints its plans.
+//! The `balance` crate plans the moves. [`survey`] collects the cluster state for it, [`rounds`]
+//! executes its actions, and [`show`] prints its plans.
 //!
 //! Invariant: without `--continuous` it makes only the moves that it has shown. Invariant: the
 //! cluster holds all state, so the same command continues after any interruption.
@@ -34,10 +34,9 @@ use survey::Survey;
 
 const DEFAULT_THROTTLE: u64 = 50 << 20;
 
-/// The exit code if the plan is done, but something serious could not be mended.
+/// The exit code if the plan completed, but a serious problem could not be repaired.
 const UNMENDED: Exit = Exit(3);
 
-/// What the user asks for.
 pub(super) struct Request {
     throttle: u64,
     is_leaders_only: bool,
@@ -80,7 +79,7 @@ impl Request {
 
 pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
     let topics = admin.list_topics().await?;
-    // With `--leaders-only`, the copies of an interrupted run count as somebody else's.
+    // With `--leaders-only`, the reassignments of an interrupted run are treated as external.
     let mut throttles = Throttles::default();
     if !request.is_leaders_only {
         throttles = Throttles::of_rebalancing(admin, topics.iter().map(|it| it.name.as_str()).collect_set(), request.throttle).await?;
@@ -101,7 +100,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
 
 async fn once(session: &mut Session, admin: &Admin, request: &Request, mut survey: Survey, throttles: Throttles) -> anyhow::Result<Exit> {
     let cluster = session.with_progress("Measuring sizes and traffic", survey.first_look(admin, &throttles)).await?;
-    // The marks of a broker that is down outlast a run that has ended.
+    // The throttle markers of an offline broker remain even after a completed run.
     let resumes = throttles.brokers().into_iter().any(|id| cluster.is_running(id));
     let (balancer, plan) = Balancer::once(survey.now(), &cluster, request.is_leaders_only, resumes);
     let cost = show::cost(&plan, &cluster, request.throttle);
@@ -155,7 +154,7 @@ async fn continuously(
     if !session.confirm(&format!("Move {what} whenever needed, without asking again?"), true)? {
         return Ok(Exit::FAILURE);
     }
-    // An election of nothing shows a missing right now, and not in the night when a broker dies.
+    // An empty election detects a missing permission at startup, not when a broker fails.
     admin.elect_leaders(ElectionType::Preferred, Some(&[])).await?;
     let mut signals = Signals::listen()?;
     if !session.quiet() {

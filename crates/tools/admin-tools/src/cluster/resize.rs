@@ -1,5 +1,5 @@
-//! Runs `add-broker`, `drain` and `decommission`: shows the plan, asks, and takes its steps. They
-//! use only Kafka's requests, so they work on any cluster.
+//! Runs `add-broker`, `drain` and `decommission`: shows, confirms and executes the plan. They use
+//! only Kafka's requests, so they work on any cluster.
 //!
 //! The order is that of Kafka's manual (KIP-1066): cordon the broker, move its replicas, wait until
 //! it has stopped, and unregister it.
@@ -30,8 +30,8 @@ use crate::moves::summary::Move;
 use crate::moves::{guard, ids};
 use crate::reassign_partitions;
 
-/// The most partitions that move at a time. It limits the extra space that a move needs, and keeps
-/// the lists of throttled replicas below the limit for a config's value.
+/// The maximum number of concurrent partition moves. It limits the extra disk space needed, and
+/// keeps the lists of throttled replicas below the size limit of a config value.
 const PARTITIONS_AT_ONCE: usize = 500;
 
 pub(super) const AGAIN: &str = "run this command again to resume";
@@ -115,8 +115,7 @@ fn preview(session: &mut Session, request: &Request, plan: &Plan, steps: &[Strin
     Ok(steps.iter().try_for_each(|step| writeln!(session.out, "Would {step}."))?)
 }
 
-/// Warns that to stop one of these brokers would stop a voter too. A cluster with ZooKeeper has no
-/// quorum to describe.
+/// Warns if one of these brokers is also a quorum voter. ZooKeeper clusters have no quorum.
 async fn warn_of_voters(session: &mut Session, admin: &Admin, brokers: &[i32]) {
     let Ok(quorum) = admin.describe_metadata_quorum().await else { return };
     for id in quorum.voters.iter().map(|voter| voter.replica_id).filter(|id| brokers.contains(id)) {
@@ -137,8 +136,7 @@ async fn execute(session: &mut Session, admin: &Admin, request: &Request, plan: 
         }
         plan.throttles.set(admin, moves, &[]).await?;
         let refusal = start(admin, moves).await.pop_first();
-        // Even after a refusal the other partitions move, and they need the throttle until they
-        // end.
+        // If one move is rejected, the others continue and need the throttle until they end.
         reassign_partitions::wait_for(session, admin, moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect_map()).await?;
         plan.throttles.clear(session, admin, leaving).await?;
         if let Some((partition, error)) = refusal {
@@ -173,8 +171,8 @@ async fn cordon(session: &mut Session, admin: &Admin, goal: Goal, brokers: &[i32
     Ok(())
 }
 
-/// Waits until the brokers know that the moves have ended, and elects the preferred leaders.
-/// Returns an error if a move has ended elsewhere.
+/// Waits until the metadata shows the completed moves, and elects the preferred leaders. Returns an
+/// error if a partition ended up on other brokers than planned.
 async fn finish(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
     let topics: BTreeSet<String> = moves.iter().map(|it| it.partition.topic.clone()).collect_set();
     let topics: Vec<String> = topics.into_iter().collect();
@@ -205,7 +203,7 @@ async fn finish(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow:
     Ok(())
 }
 
-/// Returns an error if the brokers have got replicas since the plan was made.
+/// Returns an error if the brokers have received replicas since the plan was made.
 async fn check_empty(admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -213,7 +211,7 @@ async fn check_empty(admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
         match brokers.iter().try_for_each(|id| guard::check_empty(&placements, *id)) {
             Ok(()) => return Ok(()),
             Err(failure) if Instant::now() >= end => return Err(failure.advise(AGAIN).into()),
-            // The broker that has answered may not know the last move yet.
+            // The responding broker's metadata may not include the last move yet.
             Err(_) => sleep(PAUSE).await,
         }
     }

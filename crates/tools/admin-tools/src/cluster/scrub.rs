@@ -1,5 +1,5 @@
-//! `kafka-cluster scrub` has brokers verify all their batches now, waits for that and for the repairs,
-//! and shows what they have found. The scrubs go on if the tool is interrupted.
+//! `kafka-cluster scrub` makes brokers verify all their batches now, waits for the scrubs and
+//! repairs, and shows the damage found. The scrubs continue if the tool is interrupted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 const PAUSE: Duration = Duration::from_millis(200);
-/// A repair that has failed gets this many more pauses, because its source may be under repair too.
+/// Extra polls after a failed repair, because its source replica may be under repair too.
 const PAUSES_FOR_A_FAILED_REPAIR: u32 = 25;
 
-/// Scrubs the brokers `ids`, or all that run.
+/// Scrubs the brokers `ids`, or all live brokers.
 pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> anyhow::Result<Exit> {
     let running: Vec<i32> = admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id).collect();
     if let Some(id) = ids.iter().find(|id| !running.contains(id)) {
@@ -54,7 +54,7 @@ fn refused(id: i32) -> Failure {
     Failure::new(format!("broker {id} rejected the scrub")).advise("grant this user Alter on the cluster")
 }
 
-/// Returns `None` if the broker makes no reports.
+/// Returns `None` if the broker does not support damage reports.
 async fn report_of(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageReport>> {
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields: report::request() };
     let response = admin.cluster().send_to(id, &request).await?;

@@ -4,7 +4,7 @@
 //! A command may be killed and run again on another machine, so it finds its throttles by their
 //! [`marks`].
 //!
-//! Invariant: the marks are written before a rate, and removed after it.
+//! Invariant: the ownership markers are written before a rate, and removed after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use crate::moves::start::PATIENCE;
 use crate::moves::summary::Move;
 
-/// The topics that take no throttle from `rebalance`, which goes on with the others.
+/// The topics whose throttle could not be set. `rebalance` continues with the others.
 pub(super) type Refusals = BTreeMap<String, ClientError>;
 
 /// The throttled replicas, by topic and config.
@@ -32,7 +32,7 @@ type Lists = BTreeMap<(String, &'static str), BTreeSet<String>>;
 
 type Changes = BTreeMap<ConfigResource, Vec<AlterConfigOp>>;
 
-/// Returns the rate that an own entry of this list marks as the command's too.
+/// Returns the broker rate that this throttled-replicas entry marks as owned by the command.
 fn rate_of(list: &str, entry: &str) -> Option<(i32, Side)> {
     let (_, broker) = entry.split_once(':')?;
     broker.parse().ok().zip(SIDES.into_iter().find(|side| side.replicas == list && side.mark == mark(broker)))
@@ -52,7 +52,7 @@ async fn alter(admin: &Admin, changes: &Changes) -> Result<(), ClientError> {
     errors.find(|error| !error.is(ErrorCode::UnknownTopicOrPartition)).map_or(Ok(()), Err)
 }
 
-/// Returns the lists that are not empty, of the topics whose configs the user may read.
+/// Returns the non-empty throttled-replica lists of the topics whose configs the user may read.
 async fn lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<Lists, ClientError> {
     let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     let names = LISTS.map(str::to_owned);
@@ -79,16 +79,16 @@ pub(super) struct Throttles {
     /// The limit of each broker in bytes per second.
     rate: Option<u64>,
     own: Lists,
-    /// The rates that somebody else has set. They stay as they are.
+    /// The rates that this command did not set. They are left unchanged.
     foreign_rates: BTreeSet<(i32, Side)>,
-    /// The values that the command has given each rate. A broker shows one for a moment after it was
-    /// replaced or deleted.
+    /// The values this command wrote to each rate. Brokers briefly keep returning an old value.
     own_values: BTreeMap<(i32, Side), BTreeSet<String>>,
-    /// When a rate was deleted. Brokers show it a moment longer; after that the same value is a person's.
+    /// When each rate was deleted. After a short grace period, the same value counts as an
+    /// operator's.
     deleted_at: BTreeMap<(i32, Side), Instant>,
     /// The rates that have this run's value.
     written: BTreeSet<(i32, Side)>,
-    /// The brokers of which the user knows that they are down with a rate.
+    /// The offline brokers with a leftover rate that the user was already warned about.
     told_down: BTreeSet<i32>,
 }
 
@@ -99,8 +99,7 @@ impl Throttles {
         Throttles { owner, rate, own: lists, ..Throttles::default() }
     }
 
-    /// Reads what is set on the brokers and on `topics`. Returns an error if `moves` cannot get the
-    /// rate.
+    /// Reads the existing broker and topic throttles. Fails if `moves` cannot be throttled.
     pub(super) async fn read(
         session: &mut Session,
         admin: &Admin,
@@ -128,7 +127,7 @@ impl Throttles {
         Ok(Throttles::of(OF_REBALANCING, lists(admin, topics).await?, Some(rate)))
     }
 
-    /// Finds out which of these rates somebody else has set, and says so once.
+    /// Detects which of these rates were set externally, and warns once.
     async fn read_rates(&mut self, session: &mut Session, admin: &Admin, rates: BTreeSet<(i32, Side)>) -> Result<(), ClientError> {
         for (key, _) in self.deleted_at.extract_if(.., |_, at| at.elapsed() > PATIENCE) {
             self.own_values.remove(&key);
@@ -139,7 +138,7 @@ impl Throttles {
         for key @ (id, side) in rates {
             let Some(configs) = described.get(&broker(id)) else { continue };
             let config = configs.as_ref().map_err(ClientError::clone)?.iter().find(|config| config.name == side.rate);
-            // Only the rate of directories can also be set in the file, or for all brokers.
+            // Only the log directory rate can also be a static config or a cluster-wide default.
             let is_set = |source: ConfigSource| {
                 source == ConfigSource::DynamicBrokerConfig || (side == DIRECTORY && source != ConfigSource::DefaultConfig)
             };
@@ -166,12 +165,12 @@ impl Throttles {
         self.own.is_empty()
     }
 
-    /// Returns the brokers that the command's entries name.
+    /// Returns the brokers in the throttled-replica entries that this command owns.
     pub(super) fn brokers(&self) -> BTreeSet<i32> {
         self.own.values().flatten().filter_map(|entry| numbers(entry)).map(|(_, id)| id).collect_set()
     }
 
-    /// Returns whether the command has marked the copy of a partition on a broker.
+    /// Returns whether this command throttled the move of a partition to a broker.
     pub(super) fn has_marked(&self, partition: &TopicPartition, id: i32) -> bool {
         let entries = self.own.get(&(partition.topic.clone(), FOLLOWER.replicas));
         entries.into_iter().flatten().any(|entry| numbers(entry) == Some((partition.partition, id)))
@@ -181,8 +180,7 @@ impl Throttles {
         self.own.iter().flat_map(|((_, list), entries)| entries.iter().filter_map(move |entry| rate_of(list, entry))).collect_set()
     }
 
-    /// Does the same as [`Throttles::set`] for a command that runs long, so that people may have set
-    /// rates since it began.
+    /// Like [`Throttles::set`], for long runs: first checks for rates that operators set meanwhile.
     pub(super) async fn set_checked(
         &mut self,
         session: &mut Session,
@@ -197,8 +195,8 @@ impl Throttles {
         self.set(admin, moves, shifts).await
     }
 
-    /// Limits the copies of these moves, and of the `shifts` between directories. A broker that is down
-    /// cannot take a rate, and needs none.
+    /// Throttles these moves and the `shifts` between log directories. An offline broker cannot be
+    /// given a rate, and needs none.
     pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move], shifts: &[TopicPartitionReplica]) -> Result<Refusals, ClientError> {
         let mut refusals = Refusals::new();
         let Some(rate) = self.rate else { return Ok(refusals) };
@@ -212,7 +210,7 @@ impl Throttles {
         }
         let mut topics = Changes::new();
         for ((topic, list), entries) in new {
-            // Brokers do not append an entry that the list has.
+            // Brokers skip appended entries that are already in the list.
             let value = entries.iter().map(String::as_str).collect::<Vec<_>>().join(",");
             change(&mut topics, ConfigResource::topic(&topic), list, AlterConfigOpType::Append, Some(value));
             self.own.entry((topic, list)).or_default().extend(entries);
@@ -283,7 +281,7 @@ impl Throttles {
         alter(admin, &brokers).await?;
         self.deleted_at.extend(rates.iter().map(|rate| (*rate, Instant::now())));
         for id in waiting.iter().map(|(id, _)| *id).filter(|id| self.told_down.insert(*id)) {
-            // Only a broker itself takes a change of its configs.
+            // A broker's configs can only be changed while it is running.
             session.warn(down(id).advise(if leaving.contains(&id) {
                 "its throttle rate remains but has no effect; if you reuse its id, delete the rate with kafka-configs"
             } else {

@@ -44,7 +44,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: 
     Ok(Exit::SUCCESS)
 }
 
-/// Names Kafka's exception for an unknown id. The client keeps only the message of a later code.
+/// Adds Kafka's exception name for an unknown id. The client keeps only the text of newer errors.
 fn named(error: ClientError) -> anyhow::Error {
     let text = error.to_string();
     if !text.contains("is not currently registered") {

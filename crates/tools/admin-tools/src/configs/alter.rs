@@ -1,7 +1,6 @@
 //! Runs `--alter` for topics, brokers and their loggers, groups and client metrics subscriptions.
 //!
-//! Invariant: with `--dry-run` every request that could change something only asks whether it would
-//! work.
+//! Invariant: with `--dry-run`, every mutating request is validate-only.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -45,7 +44,6 @@ pub(super) fn can_be_updated(type_: EntityType, name: &str) -> String {
     }
 }
 
-/// Changes the configs of every entity that the request names.
 pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Changes, admin: &Admin) -> anyhow::Result<Exit> {
     let type_ = request.type_();
     let Some(resource_type) = type_.resource_type() else { return Ok(Exit::SUCCESS) };
@@ -110,8 +108,7 @@ fn ops(changes: &Changes) -> Vec<AlterConfigOp> {
         .collect()
 }
 
-/// Returns an error for a name that resembles that of a known config, if the cluster does not know
-/// the name either.
+/// Rejects a likely typo of a known config name, unless the cluster knows the name.
 async fn check_names(session: &mut Session, admin: &Admin, type_: EntityType, name: &str, changes: &Changes) -> anyhow::Result<()> {
     let mut slips = changes.names().filter_map(|name| known::suggestion(type_, name).map(|near| (name, near))).peekable();
     let (Some(resource_type), Some(_)) = (type_.resource_type(), slips.peek()) else { return Ok(()) };
@@ -157,7 +154,6 @@ async fn check_loggers(session: &Session, resource: &ConfigResource, changes: &m
     Ok(())
 }
 
-/// Adds advice to an error if there is any.
 fn explained(session: &Session, type_: EntityType, changes: &Changes, error: ClientError) -> anyhow::Error {
     if error.is_unsupported_version() {
         return Failure::new(TOO_OLD).caused_by(&error).into();

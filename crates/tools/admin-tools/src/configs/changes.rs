@@ -67,7 +67,7 @@ impl Changes {
             }
         }
         let names = changes.set.keys().chain(changes.appended.keys()).chain(changes.subtracted.keys());
-        // Differs: Kafka's tool refuses colons, which the names of ottla's loggers have.
+        // Differs: Kafka's tool rejects colons, which the names of ottla's loggers have.
         let signs = if type_ == EntityType::BrokerLoggers { "$._-:" } else { "$._-" };
         if let Some(name) = names.into_iter().find(|name| !name.chars().all(|it| it.is_ascii_alphanumeric() || signs.contains(it))) {
             return Err(Failure::new(format!("Invalid character found for config key: {name}")).into());
@@ -76,14 +76,12 @@ impl Changes {
         Ok(changes)
     }
 
-    /// Returns the names of all configs that will change.
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
         self.set.keys().chain(&self.deleted).chain(self.appended.keys()).chain(self.subtracted.keys())
     }
 }
 
-/// Returns the names in the value of `--delete-config`. Several commas in a row count as one, as in
-/// Kafka's parser.
+/// Splits `--delete-config` at commas. Repeated commas count as one, as in Kafka's parser.
 fn listed_names(text: &str) -> Vec<String> {
     let names: Vec<String> = text.split(',').filter(|name| !name.is_empty()).map(|name| name.trim().to_owned()).collect();
     if names.is_empty() { vec![text.trim().to_owned()] } else { names }

@@ -1,5 +1,5 @@
-//! Warns when a share group names a dead letter queue that cannot take letters. The brokers accept
-//! the name, and only their log tells of the mistake when the first record is rejected.
+//! Warns when a share group's dead-letter queue cannot accept records. The brokers accept the name,
+//! and only log the problem when the first record is rejected.
 
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
@@ -21,7 +21,7 @@ pub(super) async fn warn_of_unusable_queue(session: &mut Session, admin: &Admin,
     }
 }
 
-/// Judges only by the configs that the user may read.
+/// Returns why the queue is unusable, based only on the configs that the user may read.
 async fn problem(admin: &Admin, queue: &str) -> Option<String> {
     let id = admin.describe_cluster(false).await.ok()?.brokers.first()?.id;
     let broker = describe(admin, ConfigResource::new(ConfigResourceType::Broker, id.to_string())).await?.unwrap_or_default();

@@ -30,8 +30,7 @@ pub(super) fn heading(type_: EntityType, name: &str, all: bool) -> String {
     }
 }
 
-/// Returns the source of values that were set on an entity of this type itself. Returns `None` for
-/// loggers, because all of them are shown.
+/// Returns the config source of the entity's own values, or `None` for loggers, which all show.
 fn own_source(type_: EntityType, name: &str) -> Option<ConfigSource> {
     match type_ {
         EntityType::Topics => Some(ConfigSource::DynamicTopicConfig),
@@ -68,8 +67,7 @@ async fn names(admin: &Admin, type_: EntityType) -> Result<Option<BTreeSet<Strin
     }))
 }
 
-/// Reports that an entity does not exist. In the compatible mode this is a message on standard
-/// output and no error.
+/// Reports a missing entity. Compatibility mode prints it on standard output and does not fail.
 fn missing(session: &mut Session, type_: EntityType, name: &str, known: &BTreeSet<String>) -> anyhow::Result<()> {
     if session.compat() {
         writeln!(session.out, "The {} '{name}' doesn't exist and doesn't have dynamic config.", type_.singular())?;
@@ -89,8 +87,7 @@ fn missing(session: &mut Session, type_: EntityType, name: &str, known: &BTreeSe
     .into())
 }
 
-/// Returns the entities to describe without those that do not exist. The exit code says whether any
-/// was missing.
+/// Returns the existing entities to describe. The exit code shows whether any was missing.
 async fn chosen(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<(Vec<String>, Exit)> {
     let type_ = request.type_();
     let wanted: Vec<&String> = request.targets.iter().flatten().collect();
@@ -120,7 +117,7 @@ async fn chosen(session: &mut Session, request: &Request, admin: &Admin) -> anyh
     let Some(known) = known else { return Ok((wanted.into_iter().cloned().collect(), Exit::SUCCESS)) };
     let (mut chosen, mut exit) = (Vec::new(), Exit::SUCCESS);
     for name in &wanted {
-        // The request for the configs of a hidden topic reports the missing right.
+        // For a hidden topic, DescribeConfigs reports the missing permission.
         let may_be_hidden = type_ == EntityType::Topics && !session.compat();
         if name.is_empty() || known.contains(*name) || may_be_hidden && select::is_hidden(admin, name).await {
             chosen.push((*name).clone());
@@ -266,7 +263,7 @@ fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
         entry.name.as_str().into(),
         TableCell::toned(value, tone),
         source.into(),
-        // The value of a config that nobody has set is its default, and would only take the room twice.
+        // An unset config's value is its default, so do not print it twice.
         TableCell::toned(default_value(type_, entry).filter(|_| !entry.is_default()).unwrap_or_default(), Tone::Quiet),
     ];
     Row { cells, meaning: meaning(entry).unwrap_or_default().to_owned() }

@@ -48,7 +48,7 @@ pub(super) const DEFAULTS_FLAGS: [(&str, EntityType); 4] = [
 ];
 
 impl EntityType {
-    /// Returns the number of the broker that an entity of this type and name stands for.
+    /// Returns the broker id that an entity of this type and name refers to.
     pub(super) fn node_id(self, name: &str) -> Option<i32> {
         name.parse().ok().filter(|_| matches!(self, EntityType::Brokers | EntityType::BrokerLoggers))
     }
@@ -109,7 +109,7 @@ impl EntityType {
         }
     }
 
-    /// Returns the key of the entity in JSON. For quotas it is the protocol's word.
+    /// Returns the entity's JSON key. For quotas it is the protocol's entity type.
     pub(super) fn key(self) -> &'static str {
         match self {
             EntityType::Users => "user",
@@ -121,7 +121,7 @@ impl EntityType {
     }
 }
 
-/// Returns the flags of both lists, each with the name of its type.
+/// Returns `NAME_FLAGS` and `DEFAULTS_FLAGS`, each flag with the name of its type.
 pub(super) const fn type_flags() -> [(&'static str, &'static str); 12] {
     let mut flags = [("", ""); 12];
     let mut at = 0;

@@ -14,7 +14,6 @@ pub(super) const USER_AND_CLIENT_QUOTAS: [(&str, &str); 4] = [
     ("request_percentage", "Share of the time of one thread that requests may take on each broker, in percent."),
     ("controller_mutation_rate", "Partitions a second that may be created or deleted."),
 ];
-/// The quotas of IP addresses.
 pub(super) const IP_QUOTAS: [(&str, &str); 1] = [("connection_creation_rate", "New connections a second that each broker accepts.")];
 
 /// Returns the names of everything that can be set on a user, a client id or an IP address.
@@ -31,7 +30,6 @@ pub(super) fn is_user_or_client_quota(name: &str) -> bool {
     USER_AND_CLIENT_QUOTAS.iter().any(|(known, _)| *known == name)
 }
 
-/// Returns the definitions of an entity's configs, if there are any.
 fn definitions(type_: EntityType) -> Option<&'static ConfigDef> {
     match type_ {
         EntityType::Topics => Some(config::topic()),
@@ -68,8 +66,7 @@ pub(super) fn is_list(type_: EntityType, name: &str) -> bool {
     definition(type_, name).is_some_and(|definition| definition.config_type == ConfigType::List)
 }
 
-/// Returns whether the value must not be printed. An unknown config of a broker may be a plugin's
-/// password.
+/// Returns whether the value must be hidden. An unknown broker config may be a plugin's password.
 pub(super) fn is_secret(type_: EntityType, name: &str) -> bool {
     definition(type_, name).map_or(type_ == EntityType::Brokers, Definition::is_sensitive)
 }

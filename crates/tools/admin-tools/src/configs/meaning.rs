@@ -1,5 +1,4 @@
-//! A table that describes each row, on as many lines as the text needs: in a last column, or below
-//! the row on a narrow terminal.
+//! A table with a wrapped description per row: in a last column, or below it on narrow terminals.
 
 use ottla_cli::output::{Column, GAP, Table, TableCell, Tone, printable, text, wrapped};
 use unicode_width::UnicodeWidthStr;
@@ -9,7 +8,6 @@ const NARROWEST: usize = 24;
 /// The largest width of the descriptions, because longer lines are hard to read.
 const WIDEST: usize = 70;
 
-/// One row and its description.
 pub(super) struct Row {
     pub(super) cells: Vec<TableCell>,
     pub(super) meaning: String,

@@ -33,16 +33,13 @@ use options::{Action, Request};
 
 pub const TOOL: Tool = Tool { name: "kafka-configs", parser: Parser::Jopt, command: options::command, run };
 
-/// The flags that name an entity or the defaults of a type, each with its type as `--entity-type`
-/// takes it.
+/// The flags that select an entity or a type's defaults, each with its `--entity-type` value.
 pub const TYPE_FLAGS: [(&str, &str); 12] = entity::type_flags();
 
-/// Returns the names of the configs that an entity of this type can have.
 pub fn names_of(type_: &str) -> Vec<&'static str> {
     entity::EntityType::parse(type_, false).map(known::names).unwrap_or_default()
 }
 
-/// Returns the definition of a config of an entity of this type.
 pub fn definition_of(type_: &str, name: &str) -> Option<&'static ottla_log::metadata::config::Definition> {
     known::definition(entity::EntityType::parse(type_, false)?, name)
 }

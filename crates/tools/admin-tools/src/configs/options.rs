@@ -85,16 +85,16 @@ pub(super) struct Request {
     pub(super) targets: Vec<Vec<String>>,
     pub(super) all: bool,
     pub(super) dry_run: bool,
-    /// Whether a change that may cost records gets a question.
+    /// Whether to prompt before a change that may delete records.
     pub(super) asks: bool,
 }
 
-/// Returns an error that Kafka's tool reports without its usage.
+/// Returns an argument error, which Kafka's tool reports without its usage text.
 fn refusal(session: &Session, kafkas: impl Into<String>, ours: impl Into<String>) -> anyhow::Error {
     if session.compat() { Failure::new(kafkas).into() } else { Usage(ours.into()).into() }
 }
 
-/// Returns the same kind of error for a text that is clear enough for both modes.
+/// Like [`refusal`], with the same message in and outside compatibility mode.
 fn refused(session: &Session, text: impl Into<String>) -> anyhow::Error {
     let text = text.into();
     refusal(session, text.clone(), text)
@@ -211,8 +211,7 @@ fn names(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Returns an error for a mistake that is found only when the tool reads a value. Kafka's tool
-/// reports it without its usage.
+/// Converts a usage error for an invalid value, which Kafka's tool reports without its usage text.
 fn alone(mistake: Usage) -> anyhow::Error {
     Failure::new(mistake.0).into()
 }
@@ -309,8 +308,7 @@ fn check_alter(session: &mut Session, options: &Options, types: &[EntityType], n
         let is_complete = types.len() == names.len();
         return if is_complete { Ok(()) } else { Err(refused(session, "An entity name must be specified for every entity type")) };
     }
-    // An empty name may come from a shell variable that is not set. It must not change the defaults
-    // of all entities.
+    // An empty name may be an unset shell variable, so it must not change the defaults.
     let mut flags = NAME_FLAGS.iter().map(|(flag, _)| *flag).chain(["entity-name"]);
     if let Some(flag) = flags.find(|flag| options.values(flag).iter().any(|name| name.trim().is_empty())) {
         let defaults = DEFAULTS_FLAGS.iter().find(|(_, type_)| *type_ == types[0]);

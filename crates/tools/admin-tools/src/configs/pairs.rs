@@ -50,7 +50,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, Failure> {
     for part in split_at_depth_zero(text).into_iter().filter(|part| !part.trim().is_empty()) {
         match part.split_once('=') {
             Some((name, value)) => pairs.push((name.trim().to_owned(), without_brackets(value).to_owned())),
-            // The part may be the end of a password.
+            // Do not print the fragment: it may be the end of a password.
             None if secrets(text).next().is_some() => {
                 return Err(Failure::new("a config is not NAME=VALUE").advise("a value with commas needs brackets, as in NAME=[a,b]"));
             }

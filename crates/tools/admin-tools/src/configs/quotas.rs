@@ -34,7 +34,6 @@ fn is_scram(name: &str) -> bool {
     Mechanism::from_name(name).is_some()
 }
 
-/// Returns the entity that a target means, in the protocol's form.
 fn entity(types: &[EntityType], names: &[String]) -> ClientQuotaEntity {
     types.iter().zip(names).map(|(type_, name)| (type_.key().to_owned(), Some(name.clone()).filter(|name| !name.is_empty()))).collect_map()
 }
@@ -56,7 +55,7 @@ async fn quotas(
     admin.describe_client_quotas(&ClientQuotaFilter { components: components.collect(), strict: true }).await
 }
 
-/// Turns a failed call into an error in the words of the session's mode.
+/// Converts a client error, using Kafka's wording in compatibility mode.
 fn failed(session: &Session, error: ClientError) -> anyhow::Error {
     if session.compat() { java_exception::thrown(error) } else { error.into() }
 }
@@ -158,7 +157,7 @@ fn document((entity, described): (&ClientQuotaEntity, &Described)) -> Value {
     document
 }
 
-/// Describes an entity in our own words: `user alice, any other client-id`.
+/// Formats an entity for ottla's own output: `user alice, any other client-id`.
 fn whose(entity: &ClientQuotaEntity) -> String {
     let part = |(key, name): (&String, &Option<String>)| match name {
         Some(name) => format!("{key} {name}"),
@@ -272,7 +271,7 @@ pub(super) async fn alter(
     outcome.finish(session)
 }
 
-/// Checks everything that needs no cluster.
+/// Runs the validations that need no connection to the cluster.
 pub(super) fn check(session: &Session, request: &Request, changes: &Changes) -> anyhow::Result<()> {
     check_names(session, &request.types, changes)?;
     if !(changes.appended.is_empty() && changes.subtracted.is_empty()) {
@@ -324,8 +323,7 @@ async fn alter_quotas(
         let is_repeated = changes.deleted[..at].contains(name);
         if changes.set.contains_key(name) || is_repeated && session.compat() {
             let failure = Failure::new(format!("{name} cannot be set and deleted at once"));
-            // With Kafka's tool the cluster refuses the request, because it contains the same name
-            // twice.
+            // With Kafka's tool, the cluster rejects the request because of the duplicate name.
             let refusal =
                 || java_exception::thrown(ApiError::new(ErrorCode::InvalidRequest, Some(format!("Duplicate quota key {name}"))).into());
             return Err(if session.compat() { refusal() } else { failure.into() });
@@ -346,7 +344,7 @@ async fn alter_quotas(
     Ok(Some((details, configs)))
 }
 
-/// Changes the credentials of a user. Returns `None` if the user did not want to type a password.
+/// Changes the credentials of a user. Returns `None` if the password prompt was cancelled.
 async fn alter_credentials(
     session: &mut Session,
     options: &Options,
@@ -385,8 +383,7 @@ async fn alter_credentials(
     Ok(Some((details, configs.into())))
 }
 
-/// Checks that the credentials to delete exist. There is no request for a dry run of a deletion,
-/// but the cluster can list the credentials.
+/// Checks that the credentials to delete exist, because deletion has no validate-only mode.
 async fn check_deletions(user: &str, alterations: &[UserScramCredentialAlteration], admin: &Admin) -> anyhow::Result<()> {
     let described = admin.describe_user_scram_credentials(&[user.to_owned()]).await?;
     let credentials = match described.into_values().next() {

@@ -17,7 +17,6 @@ use super::changes::Changes;
 const DEFAULT_ITERATIONS: i32 = 4096;
 const EMPTY_PASSWORD: &str = "Password must not be empty";
 
-/// The parsed value of a mechanism.
 struct Credential<'a> {
     iterations: i32,
     password: Option<&'a str>,
@@ -118,7 +117,7 @@ pub(super) fn alterations(
         };
         if password.is_empty() {
             return Err(match session.compat() {
-                // In Kafka the client refuses an empty password, not the tool.
+                // In Kafka the client rejects an empty password, not the tool.
                 true => java_exception::thrown(ApiError::new(ErrorCode::UnacceptableCredential, Some(EMPTY_PASSWORD.to_owned())).into()),
                 false => Failure::new(EMPTY_PASSWORD).into(),
             });

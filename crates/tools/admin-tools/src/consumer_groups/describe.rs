@@ -62,7 +62,7 @@ pub(super) async fn describe(
         if error.is(ErrorCode::UnknownServerError)
             && let Some(group) = without_assignments(admin, &id).await
         {
-            session.warn(format_args!("group '{id}': {error}; leaving out who has which partition"));
+            session.warn(format_args!("group '{id}': {error}; omitting the partition assignments"));
             groups.push(group);
             continue;
         }
@@ -161,7 +161,7 @@ pub(super) fn print_offsets(session: &mut Session, groups: &[GroupStatus], verbo
             }
         }
     }
-    // Kafka's columns count deleted records as lag, and have no place to say so.
+    // Kafka's columns count deleted records as lag, and cannot show that they were deleted.
     for group in groups {
         let is_shown = group.is_inspected && session.format() != Format::Plain;
         if let Some(text) = group.deleted_text().filter(|_| !is_shown && !session.quiet()) {

@@ -65,8 +65,8 @@ impl Limits {
         Some((exit, format!("group '{}' {reason}", group.name)))
     }
 
-    /// Returns the violations, exceeded limits first. Among all groups, those without any partition
-    /// are not checked.
+    /// Returns violations, exceeded limits first. Skips groups without partitions unless
+    /// `are_named`.
     fn violations(self, groups: &[GroupStatus], are_named: bool) -> Vec<(Exit, String)> {
         let mut checked = groups.iter().filter(|group| are_named || !group.partitions.is_empty()).peekable();
         if checked.peek().is_none() {
@@ -105,7 +105,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         if !is_broken_pipe(&error) {
             return Err(error);
         }
-        // A reader that has gone, such as `head`, must not turn a failed check into exit code 0.
+        // A closed pipe, as with `head`, must not turn a failed check into exit code 0.
         session.out = Box::new(std::io::sink());
     }
     let violations = violations(&groups);

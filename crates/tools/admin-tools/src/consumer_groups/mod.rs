@@ -73,8 +73,7 @@ fn work(session: &mut Session, action: Action, options: &Options, limits: Option
             Action::ValidateRegex => Ok(Exit::SUCCESS),
         }
     });
-    // This does not wait for names that are still being resolved, so that Ctrl-C ends the tool
-    // immediately.
+    // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
     runtime.shutdown_background();
     result
 }

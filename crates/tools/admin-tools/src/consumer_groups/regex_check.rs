@@ -125,7 +125,6 @@ impl Scanner<'_> {
         }
     }
 
-    /// Handles an operator that repeats the expression before it.
     fn repetition(&mut self) -> Result<(), &'static str> {
         match self.before {
             Before::Nothing => return Err(BAD_REPEAT_ARGUMENT),

@@ -37,7 +37,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     let mut exit = Exit::SUCCESS;
     let mut new_offsets: BTreeMap<String, NewOffsets> = BTreeMap::new();
     let (is_explained, mut old_offsets, mut existing) = (is_explained(session, options), OldOffsets::default(), Vec::new());
-    // A group that does not exist has no topics, so its reset would succeed and do nothing.
+    // A missing group has no topics, so its reset would succeed and do nothing.
     let must_exist = options.is_short() && options.has("all-topics") && !options.has("from-group") && !options.has("from-file");
     let described = session.with_progress("Describing groups", admin.describe_consumer_groups(&ids)).await;
     for (id, description) in described {
@@ -82,13 +82,13 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         }
         new_offsets.insert(id, offsets);
     }
-    // The commit of this reset must not count as one of the application.
+    // Check first, so that the reset's own commit is not mistaken for the application's.
     let warnings = if execute || !options.has("export") { reset_warnings(admin, existing).await } else { Vec::new() };
     if execute && !session.compat() {
         check_whole(options, exit, new_offsets.len())?;
         for (done, (id, offsets)) in new_offsets.iter().enumerate() {
             if let Err(error) = commit(admin, id, offsets).await {
-                // The groups before this one have their new offsets.
+                // The groups before this one were already reset.
                 old_offsets.explain(session, options, &new_offsets.clone().into_iter().take(done).collect_map(), true);
                 return Err(error);
             }
@@ -133,8 +133,7 @@ async fn prepare(
     new_offsets(session, admin, group, &partitions, target, &committed).await
 }
 
-/// Returns the partitions that `--all-topics` or `--topic` select. Returns none for `--from-file`,
-/// because the file names its own.
+/// Returns the partitions of `--all-topics` or `--topic`. `--from-file` lists its own.
 async fn partitions_to_reset(session: &Session, options: &Options, admin: &Admin, group: &str) -> anyhow::Result<BTreeSet<TopicPartition>> {
     if options.has("all-topics") {
         return Ok(committed(admin, group).await?.into_keys().collect());

@@ -1,7 +1,7 @@
-//! Decides which groups a lag report covers and how much it finds out, and takes repeated samples.
+//! Selects the groups and level of detail of a lag report, and samples them repeatedly.
 //!
-//! Invariant: a pipe gets Kafka's figures, and consumer groups only, unless a flag that Kafka's tool
-//! does not have asks for the status.
+//! Invariant: piped output has Kafka's values and only consumer groups, unless an ottla-only flag
+//! requests the status.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// Takes a sample of the selected groups. It prints nothing, so it cannot draw over a screen.
+    /// Samples the selected groups. Prints nothing, so it cannot corrupt a full-screen view.
     pub(super) async fn sample(&mut self) -> anyhow::Result<Vec<GroupStatus>> {
         if asks_for_status(self.options) {
             return self.sample_all_types().await;
@@ -67,7 +67,7 @@ impl<'a> Selection<'a> {
                 Err(error) if ids.len() == 1 || !error.is(ErrorCode::GroupIdNotFound) => {
                     return Err(explain(admin, Kind::Consumer, &id, error).await);
                 }
-                // The watch of the other groups continues if one does not exist yet, or no longer.
+                // Keep watching the other groups if this one does not exist.
                 _ => {}
             }
         }

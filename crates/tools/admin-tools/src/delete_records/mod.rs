@@ -129,7 +129,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     })
 }
 
-/// Deletes without a question, and succeeds even if partitions return errors, as Kafka's tool does.
+/// Deletes without a prompt, and succeeds despite partition errors, as Kafka's tool does.
 async fn delete_as_kafka(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
     let offsets = request.offsets();
     writeln!(session.out, "Executing records delete operation")?;
@@ -212,7 +212,6 @@ fn plan_table(rows: &[Row]) -> Table {
     table
 }
 
-/// Prints what would be deleted.
 fn print_plan(session: &mut Session, rows: &[Row]) -> anyhow::Result<()> {
     match session.format() {
         Format::Table => plan_table(rows).print(session)?,

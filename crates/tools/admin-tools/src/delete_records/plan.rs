@@ -1,4 +1,4 @@
-//! Finds out what a request would delete, before anything is deleted.
+//! Computes what a request would delete, before anything is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,26 +13,23 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::request::{Before, END, Request};
 
-/// The part of the plan for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) partition: TopicPartition,
-    /// The partition's current first offset.
+    /// The current log start offset.
     pub(super) start: i64,
     /// All records before this offset will be deleted.
     pub(super) before: i64,
 }
 
 impl Row {
-    /// Returns how many offsets will be deleted. There may be fewer records, because compaction
-    /// removes some.
+    /// Returns the number of offsets to delete. Compaction may have left fewer records.
     pub(super) fn records(&self) -> i64 {
         (self.before - self.start).max(0)
     }
 }
 
-/// Returns the plan. If a part of the request is impossible, reports all reasons and returns the
-/// exit code.
+/// Returns the plan, or reports every invalid part of the request and returns the exit code.
 pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Result<Vec<Row>, Exit>> {
     let (wanted, mut failures) = partitions(session, admin, request).await?;
     let ask = |spec: OffsetSpec| {
@@ -136,9 +133,8 @@ async fn partitions(
     Ok((wanted, failures))
 }
 
-/// Returns an error for each topic that is only compacted, because brokers do not delete its
-/// records. Topics whose configs cannot be read are skipped here, because the broker will refuse
-/// the deletion.
+/// Returns an error for each compact-only topic, because brokers do not delete its records. Topics
+/// with unreadable configs are skipped, because the broker will reject the deletion.
 async fn compacted(admin: &Admin, rows: &[Row]) -> Vec<Failure> {
     let topics: BTreeSet<&String> = rows.iter().map(|row| &row.partition.topic).collect_set();
     let resources: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();

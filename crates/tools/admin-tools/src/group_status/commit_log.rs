@@ -28,7 +28,7 @@ struct History {
     since_membership_change: usize,
 }
 
-/// Adds their last commits to groups that have no members. Failures leave them unknown.
+/// Fills in the last commit times of groups without members. On failure they stay unknown.
 pub(super) async fn read(admin: &Admin, scanner: &mut Scanner<'_>, groups: Vec<&mut GroupStatus>) {
     if groups.is_empty() || scanner.denied.contains(CONSUMER_OFFSETS) {
         return;
@@ -62,8 +62,8 @@ pub(super) async fn read(admin: &Admin, scanner: &mut Scanner<'_>, groups: Vec<&
     }
 }
 
-/// Every key begins with its type and the group id. The value of a commit begins with its version
-/// and the offset.
+/// Adds an offsets-topic record to the histories. Keys start with the record type and group id;
+/// commit values start with the version and offset.
 fn replay(record: &ConsumerRecord, histories: &mut BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, History>>) -> Option<()> {
     let mut key = record.key.as_deref()?;
     let (record_type, length) = (key.try_get_i16().ok()?, key.try_get_u16().ok()?);

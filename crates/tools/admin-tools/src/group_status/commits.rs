@@ -1,14 +1,14 @@
-//! When a group without members has committed. Flink, for example, never joins its group, so its
-//! commits are the only sign that it is running.
+//! Tracks the commit times of a group without members. Flink, for example, never joins its group,
+//! so its commits are the only sign that it is running.
 
 /// The shortest time without progress after which a group counts as stalled or stopped.
 pub(super) const MIN_TIMEOUT_MS: i64 = 60_000;
 /// How long a result from the offsets topic is reused, unless the group has stopped.
 const RECHECK_MS: i64 = 10_000;
-/// The number of commits that show an interval. Fewer may be resets by an operator.
+/// The minimum number of commits to infer an interval. Fewer may be resets by an operator.
 pub(super) const REGULAR_COMMITS: usize = 4;
 const KEPT_COMMITS: usize = 8;
-/// Commits that are closer together count as one.
+/// Commits within this window count as one.
 const BURST_MS: i64 = 1000;
 /// Flink sends its commits only when a poll returns, which takes 10 seconds without new records.
 const MIN_LATE_MS: i64 = 15_000;
@@ -36,7 +36,7 @@ impl Commits {
         }
     }
 
-    /// Adds what the offsets topic has, which may reach back less far than the samples.
+    /// Merges commits read from the offsets topic, which may cover less history than the samples.
     pub(super) fn merge(&mut self, found: Commits, now_ms: i64) {
         if found.times.len() >= self.times.len().min(REGULAR_COMMITS) {
             *self = found;
@@ -74,7 +74,7 @@ impl Commits {
         self.interval_ms().is_some() && self.last_ms().is_some_and(|last| now_ms - last >= self.timeout_ms())
     }
 
-    /// Returns whether the commits came at their usual interval when that was last known.
+    /// Returns whether commits were arriving at their usual interval when last checked.
     pub(super) fn are_on_time(&self, now_ms: i64) -> bool {
         let Some((last, interval)) = self.last_ms().zip(self.interval_ms()) else { return false };
         let known_until = self.checked_ms.filter(|checked| now_ms - checked < RECHECK_MS).unwrap_or(now_ms);

@@ -1,4 +1,4 @@
-//! Puts a group's status into words, which are the same in a terminal and in the console.
+//! Formats a group's status as text, for both the terminal and the console.
 
 use ottla_cli::output::{Tone, or_missing};
 use ottla_client::internal::lag::{NextRecord, Position};
@@ -9,7 +9,7 @@ use super::group::{GroupStatus, PartitionStatus};
 use super::status::Status;
 use crate::counts::{counted, counted_with_commas};
 
-/// A fact about a group that its figures do not show.
+/// A diagnostic message about a group that its offsets and lag do not show.
 #[derive(Clone, Debug, Serialize)]
 pub struct Note {
     /// `problem`, `warning` or `info`.
@@ -56,7 +56,7 @@ impl GroupStatus {
         }
     }
 
-    /// Returns a text such as `Stable, lag 120, 4m 10s behind`.
+    /// Returns a string such as `Stable, lag 120, 4m 10s behind`.
     pub(crate) fn summary(&self) -> String {
         let lag = self.lag();
         let lag = match lag.total {
@@ -79,7 +79,7 @@ impl GroupStatus {
         }
     }
 
-    /// Returns a text such as `transaction 'job-7' in orders-0, open for 2m 5s`.
+    /// Returns a string such as `transaction 'job-7' in orders-0, open for 2m 5s`.
     pub fn blocking_transaction(&self) -> Option<String> {
         let (partition, it) = self.blocked_partition()?;
         let name = match (&it.transaction, it.position.blocking_producer_id()) {
@@ -91,7 +91,7 @@ impl GroupStatus {
         Some(format!("{name} in {partition}{}", age.unwrap_or_default()))
     }
 
-    /// Returns a text such as `up to 890 records were deleted before the group read them`.
+    /// Returns a string such as `up to 890 records were deleted before the group read them`.
     pub(crate) fn deleted_text(&self) -> Option<String> {
         let records = counted_with_commas(self.deleted().unsigned_abs(), "record");
         match self.positions().map(Position::deleted).max()? {

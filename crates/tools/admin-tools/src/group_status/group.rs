@@ -1,4 +1,4 @@
-//! One sample of a group, and its totals.
+//! A snapshot of one group's members, offsets and lag, with totals.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub(super) struct OpenTransaction {
     pub(super) start_ms: Option<i64>,
 }
 
-/// The time in which a partition has had unread offsets, and the same committed offset.
+/// A period in which a partition had unread offsets and its committed offset did not move.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wait {
     pub(super) since_ms: i64,
@@ -42,7 +42,7 @@ pub struct PartitionStatus {
     pub leader_epoch: Option<i32>,
     /// An index into the group's members.
     pub member: Option<usize>,
-    /// The transaction that blocks the group here, if its coordinator has named it.
+    /// The transaction that blocks the group on this partition, if its coordinator identified it.
     pub(super) transaction: Option<OpenTransaction>,
     pub(super) wait: Option<Wait>,
 }
@@ -153,12 +153,13 @@ impl GroupStatus {
         Lag { total: self.unread().or((!is_partial).then_some(0)), is_partial }
     }
 
-    /// Returns the lag that people see: the unread offsets if they were looked up, and else Kafka's.
+    /// Returns the lag to display: the unread offsets if they were looked up, otherwise Kafka's
+    /// lag.
     pub fn lag_in(&self, position: &Position) -> Option<i64> {
         if self.is_inspected && position.offset_lag()? >= 0 { position.unread() } else { position.offset_lag() }
     }
 
-    /// Returns the unread offsets of the partitions in which they are known, if there is one.
+    /// Returns the sum of the known unread offset counts, or `None` if none is known.
     pub fn unread(&self) -> Option<i64> {
         self.positions().filter(|it| it.committed.is_some()).filter_map(Position::unread).reduce(i64::saturating_add)
     }
@@ -174,7 +175,7 @@ impl GroupStatus {
 
     pub fn rates(&self) -> Rates {
         let rates = self.trend.rates(self.commits.interval_ms());
-        // The progress of the other partitions must not hide one that stands still.
+        // Progress on other partitions must not hide a stuck one.
         let is_stuck =
             self.partitions.iter().any(|(_, it)| it.wait.is_some_and(|wait| self.sampled_ms - wait.since_ms >= self.commits.timeout_ms()));
         Rates { seconds_to_catch_up: rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0 || !is_stuck), ..rates }

@@ -1,5 +1,5 @@
-//! Requests the groups of all types, their members and offsets, and the offsets of their topics. Every
-//! request is for many groups or partitions, and a failure leaves only its own part unknown.
+//! Loads groups of all types with their members, committed offsets and log offsets. Requests are
+//! batched, and a failed one leaves only its own part unknown.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::group::{GroupStatus, Member, PartitionStatus};
 use crate::streams_groups::offsets::assigned_to;
 
-/// The offsets of each topic's partitions, by their numbers.
+/// The log offsets of each topic, indexed by partition.
 pub type Logs = BTreeMap<String, Vec<LogOffsets>>;
 
 /// A ListOffsets request, and the field for its result.

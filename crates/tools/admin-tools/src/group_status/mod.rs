@@ -1,11 +1,11 @@
 //! The status of a group: how far it is behind, whether it makes progress, and why not. `lag`,
 //! `kafka-consumer-groups`, `browse`, `topics describe`, resets, `copy` and the console all use it.
 //!
-//! `load` reads members and offsets, and `update` adds what takes a look into the logs or an earlier
-//! sample. `status` has the rules, and `explain` the words. The figures of a single partition are in
-//! the client, where the broker's metrics share them.
+//! `load` reads members and offsets, and `update` adds what needs a fetch or an earlier sample.
+//! `status` classifies the group, and `explain` formats the result. Per-partition lag is computed
+//! in the client crate, which the broker's metrics use too.
 //!
-//! Invariant: only Kafka's protocol is used, and a figure that cannot be determined is `None`.
+//! Invariant: only Kafka's protocol is used, and a value that cannot be determined is `None`.
 
 pub mod commit_log;
 pub mod commits;

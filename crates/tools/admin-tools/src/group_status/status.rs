@@ -7,7 +7,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use super::commits::MIN_TIMEOUT_MS;
 use super::group::{GroupStatus, PartitionStatus};
 
-/// Readers of a transactional topic wait for short transactions all the time.
+/// How long a transaction must be open to count as blocking. Short waits are normal.
 const BLOCKED_AFTER_MS: i64 = 10_000;
 /// A group that has not committed for this long is no longer reported as stopped.
 const ABANDONED_AFTER_MS: i64 = 86_400_000;
@@ -44,8 +44,8 @@ impl Status {
 }
 
 impl PartitionStatus {
-    /// Returns for how long the samples have shown records that the group does not read. Offsets that
-    /// could not be fetched may be transaction markers, so they count only once more have followed.
+    /// Returns how long the samples have shown unread records without progress. Offsets that could
+    /// not be fetched may be transaction markers, so they count only once more have followed.
     pub(super) fn waited_ms(&self, now_ms: i64) -> Option<i64> {
         let wait = self.wait?;
         let has_records = self.position.next != NextRecord::Unknown || self.position.readable_end() > wait.first_end;
@@ -65,7 +65,7 @@ impl GroupStatus {
         self.members().is_empty() && ((self.kind == GroupType::Classic && self.protocol.is_empty()) || self.commits.are_without_members)
     }
 
-    /// Returns whether such an application is known to be running.
+    /// Returns whether an application that commits without joining is known to be running.
     pub(super) fn runs_without_members(&self) -> bool {
         self.commits_without_members() && self.commits.are_on_time(self.sampled_ms)
     }
@@ -86,20 +86,21 @@ impl GroupStatus {
         waits.max().filter(|(ms, _)| *ms >= self.commits.timeout_ms())
     }
 
-    /// Returns whether the group has been blocked for as long as a stall takes.
+    /// Returns whether a transaction has blocked the group for at least the stall timeout.
     pub fn is_blocked_for_long(&self) -> bool {
         let age_ms = self.blocked_partition().and_then(|(_, it)| it.transaction_age_ms(self.sampled_ms));
         self.status() == Status::Blocked && age_ms >= Some(MIN_TIMEOUT_MS)
     }
 
-    /// Returns whether the group has not been watched long enough to tell that it is not stalled.
+    /// Returns whether the group has been observed too briefly to rule out a stall.
     pub fn may_be_stalled(&self) -> bool {
         let is_open =
             |it: &PartitionStatus| it.wait.is_some_and(|wait| wait.began_earlier && self.sampled_ms - wait.since_ms < MIN_TIMEOUT_MS);
         self.partitions.iter().any(|(_, it)| it.member.is_some() && is_open(it))
     }
 
-    /// Returns whether retention has overtaken a running group. One offset may be a transaction marker.
+    /// Returns whether retention deleted records that a running group had not read. A single offset
+    /// may be a transaction marker.
     pub fn is_losing_records(&self) -> bool {
         let mut read = self.partitions.iter().filter(|(_, it)| it.member.is_some() || self.runs_without_members());
         read.any(|(_, it)| it.position.deleted() > 1 && it.position.unread() > Some(0))

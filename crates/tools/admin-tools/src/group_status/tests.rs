@@ -1,4 +1,4 @@
-//! The rules of the status and the trend, on samples with a simulated clock.
+//! Tests for status and trend, on samples with a simulated clock.
 
 use ottla_client::admin::{GroupState, GroupType};
 use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, UnreadRecord};
@@ -6,7 +6,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{GroupStatus, Member, PartitionStatus, Status, duration_text};
 
-/// Returns a group without members that has these committed offsets and ends in the topic `t`.
+/// Returns a memberless group on topic `t`, from (committed offset, end offset) pairs.
 pub(crate) fn group(name: &str, partitions: &[(Option<i64>, i64)]) -> GroupStatus {
     let mut group = GroupStatus::new(name.to_owned(), GroupType::Classic, "consumer".to_owned(), GroupState::Empty);
     for (number, &(committed, end)) in (0..).zip(partitions) {
@@ -16,7 +16,7 @@ pub(crate) fn group(name: &str, partitions: &[(Option<i64>, i64)]) -> GroupStatu
     group
 }
 
-/// Completes a sample. The next records that a lookup would find are those that it already has.
+/// Finishes a sample as `update` would, using its preset next records instead of fetching.
 pub(crate) fn sampled(mut group: GroupStatus, previous: Option<&GroupStatus>, second: i64) -> GroupStatus {
     let given: Vec<Position> = group.positions().copied().collect();
     group.set_logs(&[("t".to_owned(), given.iter().map(|it| it.log).collect())].into(), previous, second * 1000);
@@ -113,7 +113,7 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
     first.partitions[0].1.position.next = NextRecord::Blocked(Some(UnreadRecord { timestamp: Some(0), ..UnreadRecord::default() }));
     let later = [5, 30, 100].map(|second| sampled(blocked.clone(), Some(&first), second)).map(|it| (it.status(), it.is_blocked_for_long()));
     assert_eq!(later, [(Status::Active, false), (Status::Blocked, false), (Status::Blocked, true)]);
-    // A job that commits on a timer does so while it is blocked, so its silence means that it has died.
+    // A job that commits on a timer does so even while blocked, so no commits means it died.
     (blocked.members, first.commits.repeat_offsets) = (Some(Vec::new()), true);
     [1000, 2000, 3000, 4000].into_iter().for_each(|at_ms| first.commits.add(at_ms));
     assert_eq!(sampled(blocked, Some(&first), 100).status(), Status::Stopped);

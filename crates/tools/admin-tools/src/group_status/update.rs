@@ -17,11 +17,11 @@ use super::group::{GroupStatus, OpenTransaction, Wait};
 use super::load::{self, Logs};
 use super::trend::Sample;
 
-/// Samples that are further apart than this say nothing about the time between them.
+/// Samples further apart than this are not compared.
 const MAX_SAMPLE_DISTANCE_MS: i64 = 2 * MIN_TIMEOUT_MS;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The limits of each kind of lookup in one sample. What exceeds them stays unknown.
+/// Time and byte limits for each kind of lookup in a sample. Values beyond them stay unknown.
 pub struct Lookups {
     pub timeout: Duration,
     pub max_bytes: usize,
@@ -29,7 +29,7 @@ pub struct Lookups {
     pub denied: BTreeSet<String>,
 }
 
-/// Completes groups that have their committed offsets. `logs` must have been requested after those.
+/// Adds lag and status to groups with committed offsets. `logs` must be newer than those offsets.
 pub async fn update(admin: &Admin, groups: &mut [GroupStatus], logs: &Logs, previous: &[&GroupStatus], lookups: Option<&mut Lookups>) {
     let (previous, now_ms) = (
         previous.iter().filter(|group| group.members.is_some()).map(|group| (group.name.as_str(), *group)).collect_map(),
@@ -52,7 +52,7 @@ pub async fn update(admin: &Admin, groups: &mut [GroupStatus], logs: &Logs, prev
 }
 
 impl Lookups {
-    /// Each group's largest lag comes first, together with the partitions that may be stalled.
+    /// Fetches the next unread records, first for each group's largest lag and possible stalls.
     pub async fn next_records(&mut self, admin: &Admin, groups: &mut [GroupStatus]) {
         let (mut first, mut rest) = (Vec::new(), Vec::new());
         for group in groups {
@@ -68,7 +68,7 @@ impl Lookups {
 
     pub(crate) async fn last_commits(&mut self, admin: &Admin, mut groups: Vec<&mut GroupStatus>) {
         groups.retain(|it| it.members().is_empty() && it.kind != GroupType::Share && it.commits.needs_check(it.sampled_ms));
-        // The limits are those of a quick report even in a check, whose result does not depend on this.
+        // Use the short timeout even for a lag check, whose result does not depend on this.
         let limit = self.timeout.min(REPORT_TIMEOUT);
         let mut scanner = Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
         let _ = timeout(2 * limit, commit_log::read(admin, &mut scanner, groups)).await;
@@ -98,7 +98,7 @@ async fn name_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
 }
 
 impl GroupStatus {
-    /// Sets the offsets of the logs, and takes over from the previous sample what still holds.
+    /// Sets the log offsets, and carries over the still valid parts of the previous sample.
     pub(super) fn set_logs(&mut self, logs: &Logs, previous: Option<&GroupStatus>, now_ms: i64) {
         let mut has_advanced = false;
         for (partition, it) in &mut self.partitions {
@@ -149,7 +149,8 @@ impl GroupStatus {
             let new = Wait { since_ms: now_ms, began_earlier, first_end: it.position.readable_end() };
             it.wait = (has_work && is_read).then(|| it.wait.unwrap_or(new));
         }
-        // Sums over other partitions cannot be compared: one that goes offline would look like progress.
+        // Sums over different partitions are not comparable: an offline one would look like
+        // progress.
         let known = |it: &Position| (it.committed.is_some(), it.log.end.is_some());
         if let Some(previous) = previous.filter(|previous| previous.positions().map(known).eq(self.positions().map(known))) {
             self.trend = previous.trend.clone();
@@ -162,7 +163,7 @@ impl GroupStatus {
     }
 }
 
-/// How much a command finds out.
+/// How much information is loaded for each group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     /// Only the requests of Kafka's tool are sent.
@@ -172,7 +173,7 @@ pub enum Detail {
     Status,
 }
 
-/// Takes the samples of a command, and remembers the last one of each group.
+/// Samples groups for a command, and keeps each group's previous sample.
 pub struct Tracker {
     detail: Detail,
     pub(crate) lookups: Lookups,
@@ -185,7 +186,7 @@ impl Tracker {
         Tracker { detail, lookups, previous: BTreeMap::new() }
     }
 
-    /// Completes groups that have their committed offsets. Returns the first error about a topic.
+    /// Adds log offsets and status to groups with committed offsets. Returns the first topic error.
     pub async fn sample(&mut self, admin: &Admin, groups: &mut [GroupStatus]) -> Option<ClientError> {
         let topics: Vec<String> = groups.iter().flat_map(GroupStatus::topics).collect_set().into_iter().map(str::to_owned).collect();
         let partitions = groups.iter().flat_map(|group| &group.partitions).map(|(partition, _)| partition).collect_set();

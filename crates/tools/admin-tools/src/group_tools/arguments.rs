@@ -5,7 +5,7 @@ use ottla_cli::connect;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
-/// Returns an error if nothing says which cluster to connect to.
+/// Returns an error if no bootstrap servers are configured.
 pub(crate) fn need_servers(session: &Session, options: &Options) -> Result<(), Usage> {
     if connect::has_servers(session, options) {
         return Ok(());
@@ -54,7 +54,6 @@ pub(crate) fn dry_run_or_execute(options: &Options) -> Result<(), Usage> {
     }
 }
 
-/// Returns an error if more than one of these flags was given.
 pub(crate) fn at_most_one_of(options: &Options, names: &[&str]) -> Result<(), Usage> {
     names.iter().try_for_each(|name| {
         let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();

@@ -33,7 +33,7 @@ pub(crate) fn assignment_text(partitions: &[TopicPartition]) -> String {
             format!("{topic}:{}", numbers.join(","))
         })
         .collect();
-    // Kafka sorts the finished texts, in which a colon follows the topic's name.
+    // Kafka sorts the formatted strings, including the colon after the topic name.
     texts.shared_sort();
     texts.join(";")
 }

@@ -1,4 +1,4 @@
-//! Connects the tools for groups, and says what Kafka's tools print if they find no broker.
+//! Connects the group tools, and reproduces Kafka's error output when no broker is reachable.
 
 use ottla_cli::args::Options;
 use ottla_cli::connect;
@@ -13,7 +13,6 @@ use super::{Kind, NotDeleted};
 const NO_BROKERS: &str =
     "java.util.concurrent.ExecutionException: org.apache.kafka.common.KafkaException: Failed to find brokers to send ListGroups";
 
-/// Connects the admin client of the tool for this kind of groups.
 pub(crate) async fn connect(session: &Session, options: &Options, config: &ClientConfig, kind: Kind) -> anyhow::Result<Admin> {
     let call = match kind {
         Kind::Consumer if options.has("delete") => "deleteConsumerGroups",

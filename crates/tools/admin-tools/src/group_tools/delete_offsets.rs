@@ -24,8 +24,7 @@ use super::{Kind, explain};
 /// The result for each partition. Partition -1 stands for a whole topic that does not exist.
 type Outcomes = Results<TopicPartition, ()>;
 
-/// Deletes the offsets of these topics. A topic may be given with its partitions, as in
-/// `topic:0,1,2`.
+/// Deletes the offsets of these topics, each optionally with partitions, as in `topic:0,1,2`.
 pub(crate) async fn of_topics(
     session: &mut Session,
     options: &Options,
@@ -66,8 +65,7 @@ pub(crate) async fn of_partitions(
         }
     };
     let failed = outcomes.values().any(Result::is_err);
-    // Kafka's sentence is printed only in the plain format, because a table and JSON show the
-    // result in each row.
+    // Kafka's summary is only for plain output. Tables and JSON show the result in each row.
     let for_people = session.format() != Format::Plain;
     match first_error {
         None if for_people => {}

@@ -30,14 +30,13 @@ struct Refusal {
     kafka: String,
 }
 
-/// The result of a deletion.
 pub(crate) struct Deletion {
     pub(crate) deleted: Vec<String>,
     failed: BTreeMap<String, Refusal>,
 }
 
-/// Deletes groups after a question on a terminal, or with `--dry-run` prints what would be deleted.
-/// `also` completes the question with what is deleted together with the groups.
+/// Deletes groups after a prompt on a terminal, or with `--dry-run` prints what would be deleted.
+/// `also` tells the prompt what else is deleted with the groups.
 pub(crate) async fn run(
     session: &mut Session,
     options: &Options,
@@ -55,7 +54,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Deletes groups after a question on a terminal. Returns `None` if the user declined.
+/// Deletes groups after a prompt on a terminal. Returns `None` if the user declined.
 pub(crate) async fn delete(
     session: &mut Session,
     options: &Options,
@@ -135,7 +134,6 @@ async fn refusals(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<B
     Ok(ids.iter().filter_map(refusal).collect_map())
 }
 
-/// Prints the result of a deletion and returns the exit code.
 pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, deletion: Deletion) -> anyhow::Result<Exit> {
     let Deletion { deleted, failed } = deletion;
     let noun = kind.noun();

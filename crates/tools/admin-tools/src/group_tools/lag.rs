@@ -3,7 +3,6 @@
 use ottla_cli::output::{Tone, or_missing, paint, pieces, printable};
 use unicode_width::UnicodeWidthStr;
 
-/// A sum of lags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lag {
     /// `None` if no lag is known.
@@ -17,8 +16,7 @@ impl Lag {
     /// Adds up the lags of partitions. A lag is `None` if it is unknown.
     pub fn sum(lags: impl IntoIterator<Item = Option<i64>>) -> Lag {
         let lags: Vec<Option<i64>> = lags.into_iter().collect();
-        // If a topic was deleted and created again, the committed offset may be after its end. Such
-        // a negative lag must not reduce the sum.
+        // After a topic is recreated, the lag may be negative. That must not reduce the sum.
         let known: i64 = lags.iter().flatten().map(|lag| lag.max(&0)).sum();
         let is_partial = lags.is_empty() || lags.iter().any(Option::is_none);
         Lag { total: (known > 0 || !is_partial).then_some(known), is_partial }
@@ -31,7 +29,7 @@ impl Lag {
     }
 }
 
-/// Returns the tone of a lag: good if there is none, otherwise a warning.
+/// Returns the color style of a lag: good for zero, otherwise a warning.
 pub fn lag_tone(lag: Option<i64>) -> Tone {
     match lag {
         Some(0) => Tone::Good,
@@ -41,7 +39,7 @@ pub fn lag_tone(lag: Option<i64>) -> Tone {
 }
 
 /// Returns a line such as `orders-readers: Stable, lag 12`, or several if it does not fit. The name
-/// is never cut, because it appears only here.
+/// is never truncated, because it appears only here.
 pub(crate) fn heading(group: &str, says: &str, width: Option<usize>, color: bool) -> String {
     let width = width.unwrap_or(usize::MAX);
     let name = pieces(&printable(group), width.saturating_sub(1));

@@ -22,8 +22,7 @@ pub(crate) struct GroupListing {
     pub(crate) state: String,
 }
 
-/// Returns the groups that the brokers list, sorted by name. A broker that cannot be asked is
-/// reported, and the result contains the groups of the others.
+/// Lists the groups, sorted by name. An unreachable broker is reported and skipped.
 pub(crate) async fn groups(session: &mut Session, admin: &Admin, filter: &ListGroupsFilter) -> anyhow::Result<(Vec<GroupListing>, Exit)> {
     let listed = session.with_progress("Listing groups", admin.list_groups(filter)).await.map_err(java_exception::thrown)?;
     let mut exit = Exit::SUCCESS;
@@ -31,7 +30,7 @@ pub(crate) async fn groups(session: &mut Session, admin: &Admin, filter: &ListGr
         if session.compat() {
             return Err(java_exception::thrown(error));
         }
-        exit = session.report(&Failure::new(format!("broker {broker} could not be asked: {error}")).caused_by(&error).into());
+        exit = session.report(&Failure::new(format!("cannot query broker {broker}: {error}")).caused_by(&error).into());
     }
     let mut groups: Vec<GroupListing> = listed
         .groups
@@ -72,7 +71,6 @@ pub(crate) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     Ok(exit)
 }
 
-/// Returns the tone of a group's state.
 pub(crate) fn state_tone(state: &str) -> Tone {
     match state {
         "Stable" => Tone::Good,

@@ -1,5 +1,4 @@
-//! Code that the tools for groups have in common: they select groups, choose new offsets for them,
-//! and show both.
+//! Shared code of the consumer, share and streams group tools: selection, resets and output.
 
 pub(crate) mod arguments;
 pub(crate) mod assignment;
@@ -33,7 +32,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 /// The time limit of a call if `--timeout` is not given.
 pub(crate) const TIMEOUT_MS: u64 = 30_000;
 
-/// A failure for which Kafka's tool has a report of its own.
+/// A failed group deletion, which Kafka's tool reports in a special format.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct NotDeleted(String);
@@ -57,7 +56,6 @@ impl Kind {
         }
     }
 
-    /// Returns the filter that selects the groups of this kind.
     pub fn filter(self) -> ListGroupsFilter {
         match self {
             Kind::Consumer => ListGroupsFilter {
@@ -70,7 +68,6 @@ impl Kind {
         }
     }
 
-    /// Returns the states that a group of this kind can have.
     pub fn states(self) -> &'static [GroupState] {
         use GroupState::{Assigning, CompletingRebalance, Dead, Empty, NotReady, PreparingRebalance, Reconciling, Stable};
         match self {
@@ -104,8 +101,8 @@ fn counted<T>(described: Results<String, T>, members: impl Fn(&T) -> usize) -> R
     described.into_iter().map(|(group, described)| (group, described.map(|it| members(&it)))).collect()
 }
 
-/// Ends a call. In the compatible mode a failure becomes a line on standard output and the exit
-/// code is `exit`, as in Kafka's tools; otherwise the error is returned.
+/// Converts a tool's result to an exit code. Compatibility mode prints a failure on standard output
+/// and exits with `exit`, as Kafka's tools do; otherwise the error is returned.
 pub(crate) fn conclude(session: &mut Session, kind: Kind, exit: Exit, result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {
     match result {
         Err(error) if error.is::<NotDeleted>() => {
@@ -123,9 +120,8 @@ pub(crate) fn conclude(session: &mut Session, kind: Kind, exit: Exit, result: an
     }
 }
 
-/// Returns whether Kafka's tool prints its usage for this error. A value that is not a number, or
-/// is given twice, is found only while the tool does its work. Of Kafka's tools, only the one for
-/// streams groups prints its usage then.
+/// Returns whether Kafka's tool prints its usage for this error. Non-numeric and repeated values
+/// are detected only during execution, and only the streams groups tool prints its usage then.
 fn is_usage_for_kafka(kind: Kind, error: &anyhow::Error) -> bool {
     let late = ["Cannot parse argument '", "Found multiple arguments for option "];
     let found_late = |text: &str| kind != Kind::Streams && late.iter().any(|start| text.starts_with(start));

@@ -1,4 +1,4 @@
-//! Reads the offsets of a group, so that another group can continue there.
+//! Reads a group's committed offsets in order to copy them to another group.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::{Kind, explain};
 
 pub type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
-/// Returns all offsets of a group, which are none if it does not exist.
+/// Returns all committed offsets of a group. A missing group has none.
 pub async fn all_offsets(admin: &Admin, group: &str) -> anyhow::Result<Offsets> {
     complete(group, admin.list_group_offsets(group, None, false).await)
 }

@@ -59,8 +59,7 @@ pub(crate) async fn named_partitions(
     }
 }
 
-/// Explains an error about a topic. For a topic that does not exist it suggests the most similar
-/// name.
+/// Explains a topic error. For a missing topic, suggests the most similar name.
 pub async fn no_such_topic(session: &Session, admin: &Admin, topic: &str, error: ClientError) -> anyhow::Error {
     if !session.compat() && error.is(ErrorCode::InvalidTopicException) {
         let failure = Failure::new(format!("{topic:?} cannot be the name of a topic"));
@@ -82,7 +81,7 @@ fn joined<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Strin
 }
 
 /// Returns an error if one of the partitions does not exist. Topics that cannot be described pass,
-/// because a user may have the right to change a topic without the right to see it.
+/// because a user may have permission to change a topic but not to describe it.
 pub(crate) async fn check_existence(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
     let topics: BTreeSet<String> = partitions.iter().map(|partition| partition.topic.clone()).collect_set();
     let described = admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await;

@@ -2,7 +2,7 @@
 //! printed, or a copy that a spreadsheet or an editor has saved, so these are all accepted: any
 //! encoding and line end, commas, semicolons or tabs, quotes, a heading, and empty rows.
 //!
-//! Invariant: if one row cannot be understood, the whole file is refused, so that a reset is never
+//! Invariant: if one row cannot be understood, the whole file is rejected, so that a reset is never
 //! incomplete. Kafka's tool reads a missing number as 0, which moves a group back to the start;
 //! this tool does so only with `KAFKA_CLI_COMPAT`. Source: `OffsetsUtils.parseResetPlan`,
 //! `CsvUtils`.
@@ -80,13 +80,13 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
     Ok(plan)
 }
 
-/// The places of the values in every row of a file. The heading or the first row decides them.
+/// The column index of each value, determined from the header or the first row.
 struct Columns {
     group: Option<usize>,
     topic: usize,
     partition: usize,
     offset: usize,
-    /// How many cells a row has, if some of them are not read and may be empty.
+    /// The expected number of cells, if the file has unused columns that may be empty.
     cells: Option<usize>,
 }
 
@@ -121,8 +121,7 @@ impl Columns {
         Ok(Columns { group, topic, partition, offset, cells: has_others.then_some(cells) })
     }
 
-    /// Returns what is wrong with the length of a row. `cells` also counts the empty ones at its
-    /// end.
+    /// Validates the length of a row. `cells` includes trailing empty cells.
     fn check(&self, fields: &[String], cells: usize) -> Result<(), String> {
         let needed = self.group.unwrap_or(0).max(self.topic).max(self.partition).max(self.offset) + 1;
         let (count, expected) = self.cells.map_or((fields.len(), needed), |expected| (cells, expected));

@@ -18,7 +18,7 @@ const CONNECTION_FLAGS: [&str; 5] = ["bootstrap-server", "command-config", "comm
 
 type Offsets = BTreeMap<String, NewOffsets>;
 
-/// Returns whether a reset explains itself. Kafka's tools stay silent in a script.
+/// Returns whether a reset prints its summary and undo hint. Kafka's tools do not in scripts.
 pub(crate) fn is_explained(session: &Session, options: &Options) -> bool {
     !session.compat() && (options.is_short() || session.terminals.stdout)
 }
@@ -74,7 +74,7 @@ impl OldOffsets {
         table
     }
 
-    /// Says how far the offsets move and, after they were changed, how to undo that.
+    /// Prints how far the offsets move and, once they are changed, how to undo the reset.
     pub(crate) fn explain(mut self, session: &mut Session, options: &Options, new: &Offsets, can_undo: bool) {
         self.0.retain(|group, old| !old.is_empty() && new.contains_key(group));
         let moves = |(group, old): (&String, &NewOffsets)| -> Vec<i64> {

@@ -51,14 +51,14 @@ pub(crate) fn reset_csv(groups: &BTreeMap<String, NewOffsets>, single_group: boo
     lines
 }
 
-/// Returns a name as a field that a spreadsheet takes for text, and that `--from-file` reads back.
+/// Escapes a name as a CSV field that spreadsheets treat as text and `--from-file` reads back.
 fn field(name: &str) -> String {
     let text = inert::cell(name);
     // Some spreadsheets split at semicolons, and `sep=` at the start of a file sets the separator.
     if text.contains([',', ';', '"', ' ', '=']) { quoted(&text) } else { text.into_owned() }
 }
 
-/// Returns a name as Jackson writes it, which quotes long names without looking at them.
+/// Escapes a name as Jackson's CSV writer does, which always quotes long names.
 fn kafkas_field(name: &str) -> String {
     if name.encode_utf16().count() > 24 || name.contains(|character| character <= ',' || character == '\\') {
         quoted(name)

@@ -21,7 +21,6 @@ use super::partitions::check_partitions;
 use super::plan_file::{self, Plan};
 use super::resets::NewOffsets;
 
-/// The committed offsets of a group.
 pub type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
 
 /// Returns a group's committed offsets. Partitions whose offset cannot be read are left out.
@@ -30,7 +29,7 @@ pub async fn committed(admin: &Admin, group: &str) -> anyhow::Result<Committed> 
     Ok(results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect_map())
 }
 
-/// The place to which offsets are reset.
+/// The position to which offsets are reset.
 #[derive(Clone, Debug)]
 pub enum Target {
     Earliest,
@@ -82,7 +81,7 @@ impl Target {
         plan_file::read(path, groups, kafkas_way).map(Target::Plan)
     }
 
-    /// Parses a time, and prints how the tool has understood it.
+    /// Parses a time, and prints the resolved timestamp.
     pub(crate) fn since(session: &mut Session, text: &str) -> anyhow::Result<Target> {
         if session.compat() {
             return Ok(Target::Since(time::kafka_datetime(text).map_err(Failure::new)?));
@@ -94,9 +93,8 @@ impl Target {
         Ok(Target::Since(moment))
     }
 
-    /// Compares the groups of a file with those to reset, and says how many rows belong to others.
-    /// Rows that seem to be meant for one of `groups` refuse the file, unless their own group is
-    /// among the `existing` ones.
+    /// Reports how many rows of the file are for other groups than `groups`. Rejects the file if a
+    /// row's group looks like a typo of one of them, unless it is in `existing`.
     pub(crate) fn check_groups(&self, session: &mut Session, groups: &[String], existing: &[String]) -> Result<(), Failure> {
         let (Target::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
         let (own, others): (Vec<_>, Vec<_>) = plan.iter().partition(|(group, _)| groups.contains(group));
@@ -173,8 +171,7 @@ pub(crate) fn check_whole(options: &Options, exit: Exit, prepared: usize) -> Res
     Ok(())
 }
 
-/// Calculates the new offsets of a group's partitions. `committed` is used only if the target
-/// [needs it](Target::needs_committed).
+/// Calculates a group's new offsets. `committed` is used only if [`Target::needs_committed`].
 pub async fn new_offsets(
     session: &mut Session,
     admin: &Admin,
@@ -256,8 +253,7 @@ async fn listed(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: Offs
     Ok(offsets.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect_map())
 }
 
-/// Returns the offset of the first record at or after a time, or the end of the partition if there
-/// is no such record.
+/// Returns the offset of the first record at or after a time, or else the log end offset.
 async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>, moment: i64) -> anyhow::Result<NewOffsets> {
     let found = list_offsets(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
     let (found, empty): (BTreeMap<_, _>, BTreeMap<_, _>) = found.into_iter().partition(|(_, listed)| listed.offset >= 0);
@@ -297,7 +293,7 @@ async fn current(admin: &Admin, committed: &Committed, partitions: &BTreeSet<Top
     Ok(offsets)
 }
 
-/// Replaces offsets outside the log by the nearer end of the log.
+/// Clamps offsets to the range between the log start and log end offsets.
 async fn within_range(session: &mut Session, admin: &Admin, wanted: NewOffsets) -> anyhow::Result<NewOffsets> {
     if wanted.is_empty() {
         return Ok(wanted);

@@ -9,7 +9,6 @@ use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use serde::Serialize;
 
-/// The role of a replica in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 enum Role {
     Leader,
@@ -36,7 +35,6 @@ fn replicas(quorum: &QuorumInfo) -> Result<Vec<(Role, &QuorumReplica)>, Failure>
     Ok([(Role::Leader, leader)].into_iter().chain(followers).chain(observers).collect())
 }
 
-/// A replica in JSON.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Replica {
@@ -138,7 +136,6 @@ fn table(rows: &[Replica], quorum: &QuorumInfo) -> Table {
     table
 }
 
-/// The state of the quorum as a summary.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Status {
@@ -157,7 +154,7 @@ struct Status {
 struct Node {
     id: i32,
     node_id: i32,
-    /// `None` for voters that the configuration names.
+    /// `None` for statically configured voters.
     #[serde(skip_serializing_if = "Option::is_none")]
     directory_id: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -1,5 +1,5 @@
-//! Checks that the voters after a change have a majority that runs. The new voters must commit the
-//! change themselves, so without that majority the quorum loses its leader, and no tool can undo it.
+//! Checks that a majority of the new voter set is running. The new voters must commit the change
+//! themselves, so otherwise the quorum loses its leader and no tool can undo the change.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
 
-/// A leader holds a fetch for up to 500 ms, and may note it again when it answers. Only a fetch that
-/// is noted later than this after the first description proves that its sender still runs.
+/// A leader holds a fetch for up to 500 ms and may timestamp it again on responding. Only a fetch
+/// timestamp more than this after the first DescribeQuorum proves that the voter is alive.
 const HELD_FETCH_MS: i64 = 600;
 /// How often the quorum is described, and the pause in between. Together they exceed Kafka's default
 /// for `controller.quorum.fetch.timeout.ms`.
@@ -58,8 +58,8 @@ fn has_majority(voters: usize, silent: usize) -> bool {
     voters - silent > voters / 2
 }
 
-/// Returns the IDs of the `voters` that neither lead nor have fetched after `since_ms`. A node with
-/// another directory does not stand in for a voter.
+/// Returns the IDs of the `voters` that are not the leader and have not fetched after `since_ms`. A
+/// fetch with a different directory ID does not count.
 fn silent_voters(quorum: &QuorumInfo, voters: &[&QuorumReplica], since_ms: i64) -> Vec<i32> {
     let runs = |voter: &QuorumReplica| {
         let is_same = |it: &&QuorumReplica| (it.replica_id, it.replica_directory_id) == (voter.replica_id, voter.replica_directory_id);

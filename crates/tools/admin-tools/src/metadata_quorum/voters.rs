@@ -109,8 +109,7 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     if dry_run && session.compat() {
         return said(session, &controller, true);
     }
-    // Most of these properties are for the controller and not for a client, so unknown ones cause
-    // no warnings.
+    // Most of these are controller properties, so do not warn about unknown client properties.
     let config = connect::admin_builder(session, options, properties)?.build().map_err(ConnectError::from)?;
     connect::with_client(session, &config, async |session, admin| {
         if !session.compat() {
@@ -124,7 +123,7 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     })
 }
 
-/// Checks that the quorum can take the controller, and goes on with it.
+/// Checks that the controller can be added, and that the quorum keeps a running majority.
 async fn check_addition(session: &mut Session, admin: &Admin, controller: &Controller, options: &Options) -> anyhow::Result<()> {
     let (id, quorum) = (controller.id, dynamic_quorum(admin).await?);
     let is_voter = quorum.voters.iter().any(|voter| voter.replica_id == id);
@@ -134,7 +133,7 @@ async fn check_addition(session: &mut Session, admin: &Admin, controller: &Contr
             let voters: Vec<&QuorumReplica> = quorum.voters.iter().chain([observer]).collect();
             majority::require(session, admin, &quorum, &voters, &format!("adding controller {id}")).await?;
         }
-        // The leader itself refuses a voter, and a controller that has never fetched.
+        // The leader itself rejects an existing voter, and a controller that has never fetched.
         _ if !options.has("dry-run") => {}
         _ if is_voter => return Err(Failure::new(format!("controller {id} is already a voter")).into()),
         None => session.warn(format_args!("controller {id} does not follow the leader yet; start it before you add it")),
@@ -143,7 +142,7 @@ async fn check_addition(session: &mut Session, admin: &Admin, controller: &Contr
     Ok(())
 }
 
-/// Describes the quorum, unless its voters cannot change. Only then do they lack directories.
+/// Describes the quorum. Fails for a static quorum, recognized by voters without directory IDs.
 async fn dynamic_quorum(admin: &Admin) -> anyhow::Result<QuorumInfo> {
     let quorum = admin.describe_metadata_quorum().await?;
     if !quorum.voters.is_empty() && quorum.voters.iter().all(|voter| voter.replica_directory_id.is_zero()) {
@@ -205,8 +204,7 @@ pub(super) fn remove(session: &mut Session, options: &Options, id: i32, director
     })
 }
 
-/// Checks that this voter exists and that the others can do without it, and asks the user before it
-/// loses its vote.
+/// Checks that this voter exists and that a majority runs without it, then prompts the user.
 async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: Uuid, options: &Options) -> anyhow::Result<bool> {
     let quorum = dynamic_quorum(admin).await?;
     let voters = &quorum.voters;

@@ -1,4 +1,4 @@
-//! The commands of the shell, with the same texts as Kafka's.
+//! The commands of the shell, with the same output as Kafka's.
 //!
 //! Source: `org.apache.kafka.shell.command`.
 
@@ -12,13 +12,12 @@ use ottla_wire::common::inert;
 use super::glob::{self, Found};
 use super::tree::{Node, Tree};
 
-/// A command: its name, its purpose, the words after it, and whether it exists only in the
-/// interactive shell.
+/// The definition of a shell command.
 struct Kind {
     name: &'static str,
     about: &'static str,
     operands: &'static str,
-    /// The smallest and the largest number of words that may follow.
+    /// The minimum and maximum number of arguments.
     count: (usize, usize),
     shell_only: bool,
 }
@@ -61,13 +60,12 @@ impl Shell {
         Shell { tree: Tree::new(image), directory: "/".to_owned(), is_on_terminal, is_over: false }
     }
 
-    /// Returns a name as it is printed. On a terminal it cannot pose as several lines.
+    /// Returns a name for printing, escaped on a terminal so that it cannot span lines.
     fn shown(&self, name: &str) -> String {
         if self.is_on_terminal { printable(name) } else { name.to_owned() }
     }
 
-    /// Runs a command and prints its result. Mistakes are printed as part of the result, as in
-    /// Kafka's shell.
+    /// Runs a command and prints its result. Errors are part of the output, as in Kafka's shell.
     pub(super) fn run(&mut self, words: &[String], shell: Option<&Surroundings<'_>>, out: &mut dyn Write) -> io::Result<()> {
         let words = &words[..words.iter().rposition(|word| !word.is_empty()).map_or(0, |last| last + 1)];
         let Some((first, operands)) = words.split_first() else { return Ok(()) };
@@ -105,8 +103,8 @@ impl Shell {
         }
     }
 
-    /// Returns the names that complete the path's last part, each with the rest of the path in
-    /// front. The line editor prints them itself, so names that a terminal obeys are left out.
+    /// Returns full-path completions for the last component of `path`. The line editor prints them
+    /// unescaped, so names with control characters are omitted.
     pub(super) fn completions(&self, path: &str) -> Vec<String> {
         let (before, last) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
         let Some(Found { node, .. }) = glob::find(&self.tree, &self.directory, if before.is_empty() { "." } else { before }).pop() else {
@@ -282,7 +280,6 @@ fn help(out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "\nPaths may have wildcards: *, ? and {{a,b}}. 'man COMMAND' shows what a command takes.")
 }
 
-/// Returns the names of all commands.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
     KINDS.iter().map(|kind| kind.name)
 }

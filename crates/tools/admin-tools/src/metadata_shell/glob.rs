@@ -6,7 +6,6 @@ use ottla_wire::common::pattern::Pattern;
 
 use super::tree::{Node, Tree};
 
-/// A node and its path.
 #[derive(Clone, Debug)]
 pub(super) struct Found {
     pub(super) path: Vec<String>,

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::glob::{self, Found};
 use super::tree::{Node, Tree};
 
-/// Returns the result of one command. A mistake is an error, and never a part of the result.
+/// Returns the JSON result of one command. An invalid command is an error, not part of the result.
 pub(super) fn result(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<Value>> {
     let root = ["/".to_owned()];
     let (command, paths) = match words {

@@ -16,7 +16,6 @@ use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
 use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::BatchView;
 
-/// Returns the metadata in a file or a directory.
 pub(super) fn image(session: &mut Session, path: &Path) -> anyhow::Result<Arc<MetadataImage>> {
     let mut loader = MetadataLoader::new(Arc::default());
     if path.is_dir() {
@@ -41,7 +40,7 @@ fn load_directory(session: &mut Session, loader: &mut MetadataLoader, dir: &Path
         return Err(failure.advise("specify a data directory (log.dirs) of a broker or controller").into());
     }
     let mut from = 0;
-    // The snapshot at offset 0 holds no state, only what a new cluster would begin with.
+    // The snapshot at offset 0 holds only bootstrap records, not state.
     if let Some((id, path)) = newest.filter(|(id, _)| id.end_offset > 0) {
         let snapshot =
             Snapshot::parse(&Bytes::from(fs::read(path)?)).map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;

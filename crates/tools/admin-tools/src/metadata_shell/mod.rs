@@ -51,7 +51,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     let path = options.value("snapshot")?.unwrap_or_default();
     let image = load::image(session, Path::new(path))?;
-    // A preference in the environment does not take the interactive shell away.
+    // A default output format from the environment must not disable the interactive shell.
     if session.format() == Format::Json && (options.has("output") || !options.stray().is_empty()) {
         print_json(session, &json::result(&tree::Tree::new(image), options.stray())?)?;
         return Ok(Exit::SUCCESS);

@@ -1,7 +1,7 @@
 //! Presents the metadata as directories and files.
 //!
-//! Invariant: names and texts are the same as in Kafka, where they come from the `toString` of Java
-//! classes. Source: `org.apache.kafka.image.node`.
+//! Invariant: names and file contents are the same as in Kafka, where they come from the `toString`
+//! of Java classes. Source: `org.apache.kafka.image.node`.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -50,7 +50,6 @@ impl Node {
     }
 }
 
-/// The tree of an image.
 pub(super) struct Tree {
     image: Arc<MetadataImage>,
 }
@@ -109,7 +108,6 @@ impl Tree {
         names
     }
 
-    /// Returns the node with this name in a directory.
     pub(super) fn child(&self, node: &Node, name: &str) -> Option<Node> {
         let image = &self.image;
         let file = |text: &dyn Display| Some(Node::File(text.to_string()));
@@ -195,8 +193,7 @@ fn joined(items: impl Iterator<Item = impl Display>) -> String {
     items.map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// Formats the origin of the metadata. The time has only as many digits after the second as it
-/// needs.
+/// Formats the metadata's offset, epoch and time, without trailing zeros in the fraction.
 fn provenance(provenance: &Provenance) -> String {
     let time = jiff::Timestamp::from_millisecond(provenance.timestamp_ms).unwrap_or_default();
     let seconds = time.strftime("%Y-%m-%dT%H:%M:%S");

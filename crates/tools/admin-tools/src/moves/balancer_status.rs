@@ -1,4 +1,4 @@
-//! Asks the active controller what its balancer does.
+//! Fetches the balancer's status from the active controller.
 
 use ottla_balance::json::STATUS_TAG;
 use ottla_client::admin::Admin;
@@ -8,7 +8,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 use serde_json::{Value, json};
 
-/// Returns a request that also lists all reassignments.
+/// Returns the status request, which is a ListPartitionReassignments for all partitions.
 pub fn request() -> ListPartitionReassignmentsRequest {
     let mut unknown_tagged_fields = TaggedFields::default();
     unknown_tagged_fields.push(TaggedField { tag: STATUS_TAG, data: Default::default() });
@@ -26,7 +26,7 @@ pub async fn balancer_status(admin: &Admin) -> Result<Value, ClientError> {
     let request = ListPartitionReassignmentsRequest { topics: Some(Vec::new()), ..request() };
     let mut answer = admin.cluster().send_to_controller(&request).await;
     if !answer.as_ref().is_ok_and(|response| response.error_code == ErrorCode::None.code()) {
-        // The admin client waits for a controller, and explains a refusal.
+        // The admin client waits for a controller, and explains a denied request.
         admin.list_partition_reassignments(Some(&[])).await?;
         answer = admin.cluster().send_to_controller(&request).await;
     }

@@ -1,4 +1,4 @@
-//! Asks the brokers how large the partitions are, and how much more their disks can take.
+//! Reads partition sizes and free disk space from the brokers.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +12,22 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use super::Sizes;
 use super::spread::{Broker, Brokers, State};
 
-/// No partition counts as larger than this, so that sums cannot overflow whatever a broker says.
+/// Reported partition sizes are capped at this, so that sums cannot overflow.
 const LARGEST: i64 = 1 << 43;
 
-/// What the brokers say of their log directories.
+/// The disk usage that the brokers report in DescribeLogDirs.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
     /// The size of each partition's largest replica.
     pub(crate) sizes: Sizes,
-    /// The partitions on each broker that has answered.
+    /// The partitions on each broker that responded.
     pub(crate) held: BTreeMap<i32, Vec<TopicPartition>>,
     /// All registered brokers.
     pub(crate) brokers: Brokers,
 }
 
 impl Disks {
-    /// Asks all brokers that run, and warns if one does not answer.
+    /// Queries all live brokers, and warns if one does not respond.
     pub(crate) async fn read(session: &mut Session, admin: &Admin, registered: &Registered) -> Disks {
         let running: Vec<i32> = registered.running().into_iter().collect();
         let mut answers = session.with_progress("Reading the sizes of partitions", admin.describe_log_dirs(&running, None)).await;
@@ -62,7 +62,7 @@ impl Disks {
         if ignores_racks {
             brokers.values_mut().for_each(|broker| broker.rack = None);
         }
-        // A broker without a rack may stand in any rack, so no plan could promise a spread.
+        // A broker without a rack could be in any rack, so no plan could guarantee rack diversity.
         let without_rack = brokers.iter().find(|(_, broker)| broker.rack.is_none() && broker.state != State::Down);
         if let (Some((id, _)), true) = (without_rack, brokers.values().any(|broker| broker.rack.is_some())) {
             let failure = Failure::new(format!("broker {id} has no rack, but other brokers have one"));
@@ -76,8 +76,8 @@ pub fn counted_size(size: i64) -> u64 {
     size.clamp(0, LARGEST).unsigned_abs()
 }
 
-/// Returns whether a broker with these directories takes replicas, and how many bytes. Brokers
-/// before Kafka 3.3 do not report their free space.
+/// Returns whether a broker with these directories accepts new replicas, and how many bytes.
+/// Brokers before Kafka 3.3 do not report their free space.
 fn intake(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u64>) {
     let is_cordoned = !directories.is_empty() && directories.values().all(|it| it.is_cordoned || it.error.is_some());
     // Directories on one volume report the same numbers, and the volume counts once.

@@ -1,4 +1,4 @@
-//! The rule that no tool gives up the last replica of a partition, or leaves too few brokers for
+//! Safety checks: no tool may remove the last replica of a partition, or leave too few brokers for
 //! its replication factor. These are all the actions that could:
 //!
 //! | Action | Check |
@@ -11,7 +11,7 @@
 //! | `kafka-cluster decommission` | [`check_empty`] |
 //! | `kafka-cluster unregister` | [`Placement::depends_on`] |
 //!
-//! Deleting a topic and an unclean election give up records on purpose, so they ask instead.
+//! Topic deletion and unclean election discard records on purpose, so they prompt instead.
 
 use ottla_cli::brokers::Registered;
 use ottla_cli::exit::Failure;
@@ -23,7 +23,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::ids;
 use crate::counts::counted;
 
-/// Where a partition is.
+/// A partition's leader, replicas and ISR.
 #[derive(Clone, Debug)]
 pub struct Placement {
     pub partition: TopicPartition,
@@ -57,7 +57,7 @@ pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientEr
 }
 
 /// Returns whether [`placements`] may lack topics. The list of all topics silently omits what the
-/// user may not describe, while a request by name is refused, even if no topic has the name.
+/// user may not describe, while a request by name is denied, even if no topic has the name.
 pub(crate) async fn may_lack_topics(admin: &Admin) -> bool {
     let names = ["ottla-cluster-unused-name".to_owned()];
     let described = admin.describe_topics(&names).await;
@@ -81,9 +81,9 @@ pub fn check_targets(registered: &Registered, now: &[i32], targets: &[i32]) -> R
     targets.iter().filter(|id| are_all_down || !now.contains(id)).try_for_each(|id| registered.check(*id))
 }
 
-/// Returns an error if a broker serves and is in no list of brokers, because it lacks the listener
-/// of this connection. A plan would take it for gone, and move its replicas away. A broker that is
-/// gone stays in an ISR only as its last member. The brokers in `excused` need not be listed.
+/// Returns an error if a live broker is missing from the broker list because it lacks this
+/// connection's listener. A plan would treat it as dead and move its replicas away. A dead broker
+/// stays in an ISR only as its last member. Brokers in `excused` are not checked.
 pub(crate) fn check_listed(registered: &Registered, placements: &[Placement], excused: &[i32]) -> Result<(), Failure> {
     let listed: Vec<i32> = registered.all().map(|broker| broker.id).collect();
     for placement in placements.iter().filter(|it| it.isr.len() > 1) {

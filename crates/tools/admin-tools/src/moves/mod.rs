@@ -1,9 +1,9 @@
 //! What the tools that move replicas share: `kafka-reassign-partitions`, and the commands of
 //! `kafka-cluster` that add and remove brokers or rebalance them.
 //!
-//! [`disks`] asks the brokers for sizes and free space, [`spread`] makes a plan from them,
-//! [`summary`] says what the plan costs, [`stalls`] warns if it holds up producers, and [`guard`]
-//! refuses what would lose replicas. [`start`] begins the moves, and [`progress`] shows them.
+//! [`disks`] reads sizes and free space, [`spread`] makes a plan from them, [`summary`] estimates
+//! its cost, [`stalls`] warns if it blocks producers, and [`guard`] rejects plans that would lose
+//! replicas. [`start`] begins the moves, and [`progress`] shows them.
 
 pub mod balancer_status;
 pub mod disks;
@@ -28,7 +28,7 @@ pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 /// The size of each partition in bytes. A partition that is missing counts as empty.
 pub(crate) type Sizes = BTreeMap<TopicPartition, u64>;
 
-/// Returns `1,2,3`.
+/// Formats broker ids as `1,2,3`.
 pub(crate) fn ids(brokers: &[i32]) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

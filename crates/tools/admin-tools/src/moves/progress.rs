@@ -17,7 +17,6 @@ pub(crate) struct Copied {
     pub(crate) total: u64,
 }
 
-/// The progress of all copies.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     copies: BTreeMap<TopicPartitionReplica, Copied>,
@@ -27,7 +26,7 @@ pub(crate) struct Progress {
     rate: f64,
     shown_at: Option<Instant>,
     bar: Option<ProgressBar>,
-    /// The last line, if there is no terminal for a bar.
+    /// The last progress line printed, if there is no terminal for a bar.
     told: String,
 }
 
@@ -36,7 +35,7 @@ impl Progress {
         Progress { partitions, ..Progress::default() }
     }
 
-    /// Shows that this many partitions have yet to move, and how far their copies are.
+    /// Shows the number of partitions still moving, and the bytes copied so far.
     pub(crate) fn show(&mut self, session: &mut Session, moving: usize, copies: BTreeMap<TopicPartitionReplica, Copied>) {
         let elapsed = self.shown_at.replace(Instant::now()).filter(|_| !self.copies.is_empty()).map_or(Duration::ZERO, |at| at.elapsed());
         self.update(moving, copies, elapsed);

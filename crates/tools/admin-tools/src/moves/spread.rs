@@ -1,4 +1,4 @@
-//! Plans for the partitions that a user names, with the planner of the crate `balance`.
+//! Plans replica assignments for selected partitions with the `balance` crate.
 
 pub(crate) use ottla_balance::spread::{Broker, Brokers, State, Wish};
 
@@ -6,8 +6,7 @@ use ottla_cli::exit::Failure;
 
 use super::{Assignment, Sizes, guard};
 
-/// Returns the new replicas of `partitions`. `others` are the other partitions in the cluster,
-/// which count as load.
+/// Returns the new replicas of `partitions`. The cluster's `others` count as existing load.
 pub(crate) fn spread(
     partitions: &Assignment,
     others: &Assignment,

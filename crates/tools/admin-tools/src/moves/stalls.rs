@@ -1,4 +1,4 @@
-//! Warns of moves that hold up producers.
+//! Warns about replica moves that would block producers.
 //!
 //! A write with `acks=all` needs `min.insync.replicas` replicas in sync, or all if the partition has
 //! fewer. A replica that a move adds counts before it is in sync, so such a partition then has too
@@ -14,7 +14,7 @@ use super::summary::Move;
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 
-/// Leaves out the topics whose configs the user may not read.
+/// Warns if a move would block `acks=all` writes. Skips topics with unreadable configs.
 pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
     let copied: Vec<&Move> = moves.iter().filter(|it| !it.added().is_empty()).collect();
     if copied.is_empty() {
@@ -36,7 +36,7 @@ pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
         count => format!(" and {count} more"),
     };
     session.warn(format_args!(
-        "{}{others} will refuse acks=all until the copy is complete; to avoid that, first lower {MIN_ISR} to the replication factor",
+        "{}{others} will reject acks=all until the copy is complete; to avoid that, first lower {MIN_ISR} to the replication factor",
         first.partition
     ));
 }

@@ -1,4 +1,4 @@
-//! Says what a plan costs before it runs: the bytes, the time, and the load of each broker.
+//! Estimates the cost of a plan: bytes to copy, duration, and the load of each broker.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -15,10 +15,10 @@ use super::disks::Disks;
 use super::{Assignment, ids};
 use crate::counts::counted;
 
-/// The speed for which the time is given if nothing limits it. The tool cannot know the real one.
+/// The assumed rate for the time estimate of an unthrottled plan. The real rate is unknown.
 const EXAMPLE_RATE: u64 = 100 << 20;
 
-/// A partition that gets other replicas, or another order of them.
+/// A change to a partition's replica set or replica order.
 #[derive(Clone, Debug)]
 pub struct Move {
     pub(crate) partition: TopicPartition,
@@ -28,12 +28,11 @@ pub struct Move {
 }
 
 impl Move {
-    /// Returns a move whose size is not known.
     pub fn of_unknown_size(partition: TopicPartition, from: Vec<i32>, to: Vec<i32>) -> Move {
         Move { partition, from, to, size: 0 }
     }
 
-    /// Returns the brokers that get a copy.
+    /// Returns the brokers that gain a replica.
     pub(crate) fn added(&self) -> Vec<i32> {
         self.to.iter().copied().filter(|id| !self.from.contains(id)).collect()
     }
@@ -43,11 +42,10 @@ impl Move {
     }
 }
 
-/// The size of a plan.
 pub(crate) struct Cost {
     pub(crate) partitions: usize,
     pub(crate) bytes: u64,
-    /// The most bytes that one broker sends or receives.
+    /// The maximum number of bytes that one broker sends or receives.
     pub(crate) busiest: u64,
     pub(crate) throttle: Option<u64>,
 }
@@ -75,7 +73,7 @@ impl Cost {
     }
 }
 
-/// What a broker has of the plan's partitions.
+/// A broker's load from the plan's partitions.
 #[derive(Clone, Copy, Debug, Default)]
 struct Share {
     bytes: u64,
@@ -126,7 +124,7 @@ impl Summary {
                 change.received += size;
                 change.new_replicas += 1;
             }
-            // The leader sends every copy. Usually that is the first replica that runs.
+            // The leader sends the data. Usually that is the first live replica.
             if let Some(leader) = from.iter().find(|id| disks.held.contains_key(id)) {
                 summary.brokers.entry(*leader).or_default().sent += one.bytes();
             }
@@ -185,8 +183,8 @@ impl Summary {
         writeln!(session.err, "{table}{}", self.line())
     }
 
-    /// Warns of brokers that should get nothing, and of partitions that end up in fewer racks,
-    /// because the brokers of the plan leave no other choice or because racks are ignored.
+    /// Warns if the plan puts replicas on ineligible brokers or leaves partitions in fewer racks,
+    /// because the selected brokers leave no choice or racks are ignored.
     pub(crate) fn warn(&self, session: &mut Session, disks: &Disks) {
         for (id, change) in self.brokers.iter().filter(|(_, change)| change.new_replicas > 0) {
             let Some(broker) = disks.brokers.get(id) else { continue };

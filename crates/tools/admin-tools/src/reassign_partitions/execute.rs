@@ -25,8 +25,7 @@ use crate::moves::disks::Disks;
 use crate::moves::summary::Summary;
 use crate::moves::{Assignment, guard, ids, stalls};
 
-/// The time between two attempts to move a replica to a directory while the broker does not have
-/// the replica yet.
+/// The retry delay for a log directory move while the broker does not have the replica yet.
 const PAUSE: Duration = Duration::from_millis(100);
 
 const EXISTING: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a \
@@ -36,12 +35,12 @@ const EXISTING: &str = "Cannot execute because there is an existing partition as
 const RUN_VERIFY: &str =
     "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
 
-/// The way in which a plan is executed.
+/// The options of `--execute`.
 pub(super) struct Execution {
     pub(super) is_additional: bool,
     /// The limit in bytes per second between brokers. A negative value means no limit.
     pub(super) throttle: i64,
-    /// The same limit between the directories of a broker.
+    /// The limit in bytes per second between the directories of a broker.
     pub(super) log_dirs_throttle: i64,
     pub(super) timeout_ms: u64,
     pub(super) allows_factor_change: bool,
@@ -95,8 +94,8 @@ pub(super) async fn log_dirs(admin: &Admin, assignment: &Assignment) -> anyhow::
     Ok(log_dirs)
 }
 
-/// Starts the moves. Returns the exit code, and whether there are moves that could be followed.
-/// `disks` are those from which the plan was made, unless it comes from a file.
+/// Starts the moves. Returns the exit code, and whether there are moves to watch. `disks` is the
+/// disk usage behind the plan, unless the plan comes from a file.
 pub(super) async fn run(
     session: &mut Session,
     admin: &Admin,
@@ -220,8 +219,7 @@ fn check_down(registered: &Registered, plan: &Plan, proposed: &Assignment, curre
     plan.log_dirs.keys().try_for_each(|replica| registered.check(replica.broker_id))
 }
 
-/// Returns an error for mistakes that would otherwise appear only after a part of the plan has
-/// started.
+/// Validates the plan up front, so that it does not fail after some moves have started.
 async fn check(admin: &Admin, plan: &Plan, proposed: &Assignment, current: &Assignment, execution: &Execution) -> anyhow::Result<()> {
     if !execution.allows_factor_change {
         let changed = proposed.iter().find(|(partition, replicas)| current.get(*partition).is_some_and(|it| it.len() != replicas.len()));
@@ -304,7 +302,6 @@ fn moves_table(current: &Assignment, proposed: &Assignment) -> Table {
     table
 }
 
-/// Prints what would be moved.
 fn print_moves(session: &mut Session, current: &Assignment, proposed: &Assignment) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &plan::document(proposed, &BTreeMap::new()))?,

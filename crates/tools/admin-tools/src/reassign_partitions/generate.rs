@@ -110,8 +110,7 @@ impl Request {
         Ok((chosen, others))
     }
 
-    /// Returns the current replicas of the partitions, the proposed ones, and what the plan knows
-    /// of the disks.
+    /// Returns the current assignment, the proposed one, and the disk usage used for planning.
     pub(super) async fn proposal(&self, session: &mut Session, admin: &Admin) -> anyhow::Result<(Assignment, Assignment, Disks)> {
         let registered = Registered::of(admin).await?;
         for id in &self.to {
@@ -146,8 +145,7 @@ impl Request {
         Ok((current, proposed, disks))
     }
 
-    /// Returns the selected partitions with their current replicas, or with their future ones if
-    /// they are moving.
+    /// Returns a plan of the selected partitions' current replicas, or their targets if moving.
     pub(super) async fn as_they_are(&self, session: &Session, admin: &Admin) -> anyhow::Result<Plan> {
         let (mut partitions, _) = self.partitions(session, admin).await?;
         for (partition, moving) in admin.list_partition_reassignments(None).await? {

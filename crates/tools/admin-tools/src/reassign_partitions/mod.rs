@@ -69,8 +69,7 @@ fn message(error: &ClientError) -> String {
     }
 }
 
-/// Prints a line in which Kafka's tool describes its work. It goes to standard output, or with JSON
-/// to standard error.
+/// Prints a status line of Kafka's tool on standard output, or with JSON on standard error.
 fn say(session: &mut Session, line: &str) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => session.warn(line),

@@ -127,7 +127,7 @@ impl Action {
         }
     }
 
-    /// Returns the options beyond Kafka's that work with this action.
+    /// Returns the ottla-only options that work with this action.
     fn ours(self) -> &'static [&'static str] {
         match self {
             Action::Generate => &["topic", "to-brokers", "remove-broker", "replication-factor", "timeout"],

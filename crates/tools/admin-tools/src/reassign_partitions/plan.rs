@@ -14,7 +14,7 @@ use crate::moves::Assignment;
 /// The directories of replicas.
 pub(super) type LogDirs = BTreeMap<TopicPartitionReplica, String>;
 
-/// The word that lets the broker choose the directory.
+/// The `log_dirs` value that lets the broker choose the directory.
 const ANY: &str = "any";
 
 /// The brokers and directories that the replicas should have.
@@ -30,7 +30,6 @@ pub(super) fn replica(partition: &TopicPartition, broker_id: i32) -> TopicPartit
     TopicPartitionReplica { topic_partition: partition.clone(), broker_id }
 }
 
-/// Returns the items that occur more than once.
 fn duplicates<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut seen = BTreeSet::new();
     let twice: BTreeSet<T> = items.into_iter().filter(|item| !seen.insert(item.clone())).collect_set();

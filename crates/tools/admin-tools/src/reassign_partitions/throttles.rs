@@ -97,7 +97,7 @@ pub(super) async fn set_between_brokers(
     let mut brokers: BTreeSet<i32> =
         moves.values().flat_map(BTreeMap::values).flat_map(|it| it.sources.union(&it.destinations)).copied().collect_set();
     if !session.compat() {
-        // A broker takes its configs only while it runs. The move away from a dead one must go on.
+        // An offline broker's configs cannot be changed, but moves away from it must proceed.
         let running = Registered::of(admin).await?.running();
         for id in brokers.difference(&running) {
             session.warn(down(*id).advise("it will not be throttled"));
@@ -116,7 +116,7 @@ pub(super) async fn set_between_log_dirs(session: &mut Session, admin: &Admin, b
     say(session, &format!("The replica-alter-dir throttle limit was set to {rate} B/s"))
 }
 
-/// Removes all limits, because it is no longer known which brokers and partitions had some.
+/// Removes all throttles, because it is unknown which brokers and partitions had them.
 pub(super) async fn clear(session: &mut Session, admin: &Admin, targets: &[(TopicPartition, Vec<i32>)]) -> anyhow::Result<()> {
     let registered = Registered::of(admin).await.map_err(java_exception::awaited)?;
     let mut brokers = registered.running();

@@ -31,7 +31,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Returns Kafka's sentence.
+    /// Returns the status line that Kafka's tool prints.
     fn text(&self, partition: &TopicPartition) -> String {
         if self.is_moving {
             format!("Reassignment of partition {partition} is still in progress.")
@@ -56,7 +56,7 @@ impl State {
 /// The current and the planned directory of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LogDirState {
-    /// The broker has the replica in no directory that works.
+    /// The replica is in no online log directory of the broker.
     Missing,
     Active {
         current: String,
@@ -75,7 +75,7 @@ impl LogDirState {
         matches!(self, LogDirState::Cancelled { .. } | LogDirState::Completed)
     }
 
-    /// Returns Kafka's sentence.
+    /// Returns the status line that Kafka's tool prints.
     fn text(&self, replica: &TopicPartitionReplica) -> String {
         let TopicPartitionReplica { topic_partition: partition, broker_id: broker } = replica;
         match self {
@@ -161,8 +161,8 @@ pub(super) async fn log_dir_states(admin: &Admin, targets: &LogDirs) -> anyhow::
     Ok(states)
 }
 
-/// Returns the plan's directories on brokers that can be asked. Reports the brokers that are down;
-/// the exit code says whether there were any.
+/// Returns the plan's directories on live brokers. Reports the brokers that are down; the exit code
+/// says whether there were any.
 async fn on_running_brokers(session: &mut Session, admin: &Admin, plan: &Plan) -> anyhow::Result<(LogDirs, Exit)> {
     let (mut log_dirs, mut exit) = (plan.log_dirs.clone(), Exit::SUCCESS);
     if !log_dirs.is_empty() && !session.compat() {
@@ -230,7 +230,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
             print_json(session, &json!({"partitions": partitions, "logDirs": log_dirs, "done": is_done}))?;
         }
     }
-    // The throttles must go even if a topic was deleted during its move.
+    // Remove the throttles even if a topic was deleted during its move.
     let cleared = if is_done && !preserve_throttles { throttles::clear(session, admin, &plan.partitions).await } else { Ok(()) };
     if !session.compat() {
         let missing = partitions.into_iter().filter(|(_, state)| state.current.is_empty());

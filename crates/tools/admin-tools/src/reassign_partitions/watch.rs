@@ -1,5 +1,4 @@
-//! Implements `--watch`, which follows moves until they end, and shows how much was copied and how
-//! much time is left.
+//! `--watch`: follows moves until they end, showing the bytes copied and the time left.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,8 +15,7 @@ use super::plan::{self, Plan};
 use super::verify::{LogDirState, log_dir_states};
 use crate::moves::progress::{Copied, Progress};
 
-/// Waits until no partition of the plan is moving. Ctrl-C ends only the watching, and not the
-/// moves.
+/// Waits until no partition of the plan is moving. Ctrl-C stops the watch, not the moves.
 pub(super) async fn follow(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen()?;
     let exit = tokio::select! {
@@ -41,7 +39,7 @@ pub(super) async fn until_done(session: &mut Session, admin: &Admin, plan: &Plan
     }
 }
 
-/// Returns how many partitions of the plan are moving, and how much of each new replica was copied.
+/// Returns the number of moving partitions, and how much of each new replica was copied.
 async fn look(admin: &Admin, plan: &Plan) -> anyhow::Result<(usize, BTreeMap<TopicPartitionReplica, Copied>)> {
     let partitions: Vec<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();
     let moving = admin.list_partition_reassignments(Some(&partitions)).await?;
@@ -63,7 +61,7 @@ async fn sizes(
     if partitions.is_empty() {
         return Ok(BTreeMap::new());
     }
-    // To ask a broker that is down would hold up each look until the call times out.
+    // Querying an offline broker would block each poll until the call times out.
     let running = Registered::of(admin).await?.running();
     let brokers: Vec<i32> = running.into_iter().filter(|id| moving.values().any(|it| it.replicas.contains(id))).collect();
     let mut sizes: BTreeMap<TopicPartitionReplica, u64> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Compares the answers from the replicas of one partition.
+//! Compares the fetch responses from the replicas of one partition.
 //!
 //! Source: `ReplicaVerificationTool.ReplicaBuffer.verifyCheckSum`.
 
@@ -9,7 +9,7 @@ use ottla_client::admin::ReplicaRecords;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
-/// A difference between two replicas, in Kafka's words.
+/// A difference between two replicas, with the message of Kafka's tool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
     /// The batches end at different offsets, so the replicas cannot be compared any further.
@@ -34,7 +34,7 @@ pub(super) fn compare(partition: &TopicPartition, replies: &BTreeMap<i32, Replic
     loop {
         let mut first: Option<(i32, BatchHeader)> = None;
         for (broker, high_watermark, batches) in &mut batches {
-            // The last batch of an answer may be incomplete.
+            // The last batch of a response may be incomplete.
             let Some(Ok(batch)) = batches.next() else { return (next_offset, findings) };
             let header = *batch.header();
             if header.last_offset() >= *high_watermark {

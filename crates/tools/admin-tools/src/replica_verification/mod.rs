@@ -159,7 +159,7 @@ fn log(session: &mut Session, level: &str, message: &str) -> std::io::Result<()>
     Ok(())
 }
 
-/// Returns the brokers of each partition to compare. If there are no topics, the compatible mode
+/// Returns the brokers of each partition to compare. If there are no topics, compatibility mode
 /// prints Kafka's message and returns none.
 async fn replicas(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<BTreeMap<TopicPartition, Vec<i32>>> {
     let listings = session.with_progress("Listing topics", admin.list_topics()).await?;
@@ -179,8 +179,7 @@ async fn replicas(session: &mut Session, admin: &Admin, request: &Request) -> an
     Ok(partitions.collect_map())
 }
 
-/// Returns the offsets of all partitions. If there is no record after a time, the offset is the end
-/// of the partition.
+/// Lists the offsets of all partitions, using the log end if no record follows a timestamp.
 async fn offsets(
     admin: &Admin,
     replicas: &BTreeMap<TopicPartition, Vec<i32>>,
@@ -231,7 +230,7 @@ struct Absent {
 }
 
 impl Absent {
-    /// Asks the cluster, and reports each broker that has gone down since the last time.
+    /// Refreshes the offline brokers, and reports each one that is newly offline.
     async fn update(&mut self, session: &mut Session, admin: &Admin, replicas: &BTreeMap<TopicPartition, Vec<i32>>) {
         if session.compat() {
             return;
@@ -245,7 +244,7 @@ impl Absent {
         self.brokers = down;
     }
 
-    /// Returns the other replicas, without the partitions that have none.
+    /// Returns the replicas on live brokers, omitting partitions that have none.
     fn without(&self, replicas: &BTreeMap<TopicPartition, Vec<i32>>) -> BTreeMap<TopicPartition, Vec<i32>> {
         let mut left = replicas.clone();
         left.retain(|_, brokers| {

@@ -1,5 +1,4 @@
-//! The `connect-*` programs, for the scripts and service files of Kafka Connect. Each becomes the
-//! command of `ottla` that does the work.
+//! The `connect-*` programs, for existing Kafka Connect scripts. Each execs an `ottla` subcommand.
 //!
 //! Source: the scripts of these names in Kafka's `bin`.
 

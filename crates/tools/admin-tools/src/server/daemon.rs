@@ -1,4 +1,4 @@
-//! `-daemon`: leaves a server running apart from the terminal, and waits until it is ready.
+//! `-daemon`: starts a server detached from the terminal, and waits until it is ready.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -17,13 +17,13 @@ use serde_json::json;
 use super::{MARK, Mark};
 use crate::java_class;
 
-/// The longest wait for the server. If it needs more time to load, it continues in the background.
+/// How long to wait for readiness. A slower server keeps starting in the background.
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(50);
 
-/// A kind of server.
+/// Describes how to start one kind of server.
 pub(super) struct Daemon {
-    /// What messages call it.
+    /// The server's name in messages.
     pub(super) noun: &'static str,
     /// The command of `ottla` that runs it.
     pub(super) command: &'static str,
@@ -33,7 +33,7 @@ pub(super) struct Daemon {
     pub(super) output: &'static str,
 }
 
-/// A server that was left running.
+/// A server that was started in the background.
 pub(super) struct Left {
     pub(super) process: u32,
     pub(super) log: PathBuf,
@@ -41,8 +41,8 @@ pub(super) struct Left {
 }
 
 impl Daemon {
-    /// Becomes the server, or with `-daemon` leaves it running. `arguments` follow its command,
-    /// and `tool` is the name of the tool that starts it.
+    /// Execs the server, or with `-daemon` starts it in the background. `arguments` follow its
+    /// subcommand, and `tool` is the name of the calling tool.
     pub(super) fn start(&self, session: &mut Session, tool: &str, options: &Options, arguments: Vec<&str>) -> anyhow::Result<Exit> {
         let program = ottla_wire::internal::process::program().context("cannot find this program")?;
         let (mut words, mark) = ([vec![self.command], arguments].concat(), Mark::default());
@@ -80,8 +80,7 @@ impl Daemon {
         let mut output = OpenOptions::new().create(true).append(true).read(true).open(&path).with_context(cannot_write)?;
         let start = output.seek(SeekFrom::End(0)).with_context(cannot_write)?;
         let copy = || output.try_clone().with_context(cannot_write);
-        // nohup makes the server ignore the end of the terminal, and a separate process group protects
-        // it from Ctrl-C.
+        // nohup ignores SIGHUP, and a separate process group shields the server from Ctrl-C.
         let mut child = if cfg!(target_os = "macos") { nohup_by_shell() } else { process::Command::new("nohup") }
             .arg(program)
             .args(words)
@@ -123,7 +122,7 @@ impl Daemon {
     }
 }
 
-/// The `nohup` of macOS also leaves the user's login session, and fails where there is none.
+/// Emulates `nohup`. On macOS it detaches from the login session, and fails without one.
 fn nohup_by_shell() -> process::Command {
     let mut shell = process::Command::new("/bin/sh");
     shell.args(["-c", r#"trap '' HUP; exec "$0" "$@""#]);

@@ -1,11 +1,9 @@
-//! `kafka-server-start` and `kafka-server-stop`, which exist so that scripts and service files for
-//! Kafka continue to work.
+//! `kafka-server-start` and `kafka-server-stop`, for existing Kafka scripts and service files.
 //!
-//! The broker itself is `ottla serve`, and `kafka-server-start` becomes that process. It sets a
-//! mark in the process's environment, by which `kafka-server-stop` finds the broker. The mark
-//! disappears together with the process, so it can never be stale.
+//! `kafka-server-start` execs `ottla serve` with a marker environment variable, by which
+//! `kafka-server-stop` finds the broker. Unlike a PID file, the marker cannot become stale.
 //!
-//! Invariant: `kafka-server-stop` sends signals only to processes with the mark. Source:
+//! Invariant: `kafka-server-stop` sends signals only to processes with the marker. Source:
 //! `bin/kafka-server-start.sh`, `bin/kafka-server-stop.sh`, `kafka.Kafka`; KIP-979.
 
 mod connect;

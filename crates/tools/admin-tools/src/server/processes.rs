@@ -1,4 +1,4 @@
-//! Finds the processes that have the mark: in `/proc`, or with `ps` on a system without it.
+//! Finds server processes by their marker environment variable, in `/proc` or else with `ps`.
 
 use std::fs;
 use std::path::Path;
@@ -9,8 +9,8 @@ use rustix::process::Pid;
 
 use super::{MARK, Mark};
 
-/// Returns the marked processes of a command of `ottla` that this user may see. The command counts
-/// because programs that a server starts inherit its mark.
+/// Returns the marked processes of an `ottla` subcommand that this user can see. The subcommand is
+/// checked because a server's child processes inherit the marker variable.
 pub(super) fn running(command: &str) -> anyhow::Result<Vec<(Pid, Mark)>> {
     if let Ok(processes) = fs::read_dir("/proc") {
         return Ok(processes.filter_map(|entry| marked(&entry.ok()?, command)).collect());
@@ -70,8 +70,8 @@ mod tests {
 
     const IN_CHILD: &str = "OTTLA_TEST_IS_LISTED";
 
-    /// The servers are this program again, because macOS hides the variables of its own programs. The
-    /// test harness takes their command for one more filter.
+    /// The fake servers are this test binary, because macOS hides the environment of system
+    /// programs. The test harness treats their subcommand as another filter.
     #[test]
     fn ps_finds_only_marked_processes_of_the_command() {
         if std::env::var_os(IN_CHILD).is_some() {

@@ -1,5 +1,5 @@
-//! `schema-registry-start` and `schema-registry-stop`, for the scripts and service files of
-//! Confluent's registry. They do for `ottla schema-registry` what their neighbours do for a broker.
+//! `schema-registry-start` and `schema-registry-stop`: Confluent-compatible scripts that start and
+//! stop `ottla schema-registry`.
 
 use clap::{Arg, Command, ValueHint};
 use ottla_cli::args::{self, Options, flag};

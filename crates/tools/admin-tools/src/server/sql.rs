@@ -1,5 +1,5 @@
 //! `ksql`, `ksql-server-start`, `ksql-server-stop`, `ksql-test-runner` and `run-ksql-test`, for the
-//! scripts and service files of ksqlDB. Each becomes `ottla sql`, which does the work.
+//! scripts and service files of ksqlDB. Each execs `ottla sql`.
 
 use std::os::unix::process::CommandExt;
 use std::process;

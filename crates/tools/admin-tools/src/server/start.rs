@@ -1,8 +1,6 @@
-//! `kafka-server-start` runs a broker with a properties file, either in the foreground or with
-//! `-daemon` in the background.
+//! `kafka-server-start` runs a broker with a properties file, in the background with `-daemon`.
 //!
-//! Beyond Kafka's script: `-daemon` returns when the broker is ready for clients, and fails if the
-//! broker does not start.
+//! Unlike Kafka's script, `-daemon` waits until the broker is ready, and fails if it cannot start.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -87,7 +85,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     Err(error).context("cannot run the broker")
 }
 
-/// Ends a call that leaves a node running.
+/// Reports a node that was started in the background.
 fn started(session: &mut Session, mark: &Mark, process: u32, log: &Path, is_ready: bool) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         let (node_id, log) = (mark.node_id.parse::<i32>().ok(), log.display().to_string());

@@ -1,5 +1,4 @@
-//! `kafka-server-stop` stops the brokers that `kafka-server-start` runs: all of them, or those with
-//! a node id or role.
+//! `kafka-server-stop` stops brokers started by `kafka-server-start`: all, or by node id or role.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -69,7 +68,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             Ok(()) if session.terminals.stdout && !session.quiet() => {
                 session.warn(format_args!("node {} (process {}) is stopping", mark.node_id, process.as_raw_nonzero()));
             }
-            // The process has ended by itself.
+            // ESRCH: the process has already exited.
             Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => {
                 session.warn(format_args!("cannot stop node {} (process {}): {error}", mark.node_id, process.as_raw_nonzero()));
@@ -96,7 +95,7 @@ fn wait_for_the_end(stopping: &[(Pid, Mark)], limit: Duration) -> anyhow::Result
     Ok(())
 }
 
-/// Stops the servers of one kind that the tool `starter` has started, and waits until they have ended.
+/// Stops the servers of one kind that the tool `starter` started, and waits for them to exit.
 pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> anyhow::Result<Exit> {
     const SERVICE_PATIENCE: Duration = Duration::from_secs(20);
     let (noun, stopping) = (kind.noun, running(kind.command)?);

@@ -47,8 +47,7 @@ fn work(session: &mut Session, action: Action, options: &Options) -> anyhow::Res
             Action::DeleteOffsets => offsets::delete(session, options, admin).await,
         }
     });
-    // This does not wait for names that are still being resolved, so that Ctrl-C ends the tool
-    // immediately.
+    // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
     runtime.shutdown_background();
     result
 }

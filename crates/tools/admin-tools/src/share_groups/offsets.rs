@@ -24,7 +24,6 @@ use crate::group_tools::resets::{self, NewOffsets};
 use crate::group_tools::target::{Committed, Target, new_offsets};
 use crate::group_tools::{Kind, explain, stop_members};
 
-/// Returns the group that `--group` names.
 fn group(options: &Options) -> Result<String, Usage> {
     Ok(options.value("group")?.unwrap_or_default().to_owned())
 }
@@ -35,8 +34,7 @@ pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admi
     match described.into_values().next() {
         Some(Ok(description)) if !matches!(description.state, GroupState::Empty | GroupState::Dead) => {
             let failure = Failure::new(format!("Share group '{group}' is not empty."));
-            // Kafka's tool does not report this failure with its usual "Error:" line, but ends with
-            // this text.
+            // Kafka's tool exits with this message instead of its usual "Error:" line.
             let failure = if session.compat() { failure } else { failure.advise(stop_members(description.members.len())) };
             return Ok(session.report(&failure.into()));
         }
@@ -92,7 +90,7 @@ async fn start_offsets(admin: &Admin, group: &str, partitions: &BTreeSet<TopicPa
     Ok(current)
 }
 
-/// Returns the partitions that `--topic` names, or all that the group reads. A file names its own.
+/// Returns the partitions of `--topic`, or all that the group reads. `--from-file` lists its own.
 async fn partitions(session: &Session, options: &Options, admin: &Admin, group: &str) -> anyhow::Result<BTreeSet<TopicPartition>> {
     if options.has("from-file") {
         return Ok(BTreeSet::new());

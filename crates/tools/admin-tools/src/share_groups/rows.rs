@@ -1,5 +1,4 @@
-//! The data that `kafka-share-groups` shows about groups, and its formats: Kafka's padded columns,
-//! tables and JSON.
+//! The output of `kafka-share-groups`: Kafka's padded columns, tables and JSON.
 //!
 //! Source: `ShareGroupService.printOffsets`, `printStates`, `printMembers`.
 
@@ -57,14 +56,12 @@ pub(super) struct Group {
     pub(super) members: Vec<Member>,
 }
 
-/// Formats a line of columns without the hidden ones. A line break precedes the line, as in Kafka's
-/// tool.
+/// Formats the visible columns of a line, preceded by a line break as in Kafka's tool.
 fn line<const N: usize>(cells: [(&str, usize, bool); N]) -> String {
     let shown: Vec<(&str, usize)> = cells.into_iter().filter(|(_, _, shown)| *shown).map(|(cell, width, _)| (cell, width)).collect();
     format!("\n{}", pad(&shown))
 }
 
-/// Formats a group's offsets as Kafka's tool does.
 pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
     let group_width = widest([group.group.as_str()], 15);
     let topic_width = widest(group.partitions.iter().map(|row| row.topic.as_str()), 15);
@@ -117,7 +114,6 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
     format!("{heading}\n{}", table.render(width, color))
 }
 
-/// Formats a group's state as Kafka's tool does.
 pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
     let coordinator = format!("{}  ({})", group.coordinator, group.coordinator_id);
     let columns = |[id, coordinator, state, epoch, assignment_epoch, members]: [&str; 6]| {
@@ -158,7 +154,6 @@ pub(super) fn state_table(groups: &[Group]) -> Table {
     table
 }
 
-/// Formats a group's members as Kafka's tool does.
 pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
     let members = &group.members;
     let group_width = widest([group.group.as_str()], 15);

@@ -1,4 +1,4 @@
-//! Reads from a node's properties what they say about its directories and its quorum.
+//! Reads a node's directory and quorum settings from its properties.
 //!
 //! Source: the parts of `KafkaConfig` that `StorageTool` uses, with their error messages.
 
@@ -13,14 +13,14 @@ use ottla_wire::common::{config_providers, properties};
 use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 
-/// The properties that matter here.
+/// The node properties that `kafka-storage` needs.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub node_id: i32,
     pub is_broker: bool,
     pub is_controller: bool,
     pub log_dirs: Vec<String>,
-    /// Sorted. They include the metadata log's directory.
+    /// All data directories, including the metadata log's, sorted.
     pub(super) directories: Vec<String>,
     pub metadata_log_dir: String,
     pub(super) controller_listener_names: Vec<String>,
@@ -31,7 +31,7 @@ pub struct NodeConfig {
     pub(super) controller_address: Option<(String, u16)>,
 }
 
-/// Reads a node's properties, with their references resolved.
+/// Reads a node's properties, and resolves config provider references.
 pub fn read_properties(session: &mut Session, path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let name = || path.display().to_string();
     let mut file = properties::read(&std::fs::read(path).with_context(name)?).with_context(name)?;

@@ -201,7 +201,8 @@ fn effective_release(
             return fail(format!("No MetadataVersion with feature level {level}. Valid feature levels are from 7 to {}.", newest.0));
         }
         (None, Some(version)) => version,
-        // Kafka takes its unstable level, but no node of this build would start beyond the latest.
+        // Kafka uses its unstable level, but this build cannot start above the latest supported
+        // one.
         (None, None) if unstable => newest.min(LATEST_METADATA_VERSION),
         (None, None) => DEFAULT_RELEASE,
     };
@@ -211,8 +212,7 @@ fn effective_release(
     Ok(version)
 }
 
-/// Returns the levels of all features for a cluster that starts with `version`. They include the
-/// requested levels.
+/// Returns all feature levels of a cluster that starts with `version`, including requested ones.
 fn effective_levels(
     known: KnownLevels,
     version: MetadataVersion,
@@ -331,7 +331,8 @@ impl Directories {
         directories
     }
 
-    /// Checks that all formatted directories belong to this node and to each other.
+    /// Checks that all formatted directories belong to this node and are consistent with each
+    /// other.
     fn verify(&self, cluster_id: &str, node_id: i32) -> Result<(), Failure> {
         let mut ids: BTreeMap<Uuid, &str> = BTreeMap::new();
         for (directory, meta) in &self.formatted {

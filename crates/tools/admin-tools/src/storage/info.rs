@@ -1,4 +1,4 @@
-//! Reads the information in the directories of a node.
+//! Runs `kafka-storage info`, which shows the `meta.properties` of a node's directories.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -15,8 +15,7 @@ use serde_json::json;
 
 use super::config::NodeConfig;
 
-/// The contents of a `meta.properties` of either version. This also reads the version from before
-/// KRaft, which the broker does not.
+/// The contents of a `meta.properties`. Unlike the broker, this also reads the pre-KRaft version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub(super) version: i32,
@@ -26,8 +25,7 @@ pub(crate) struct Meta {
 }
 
 impl Meta {
-    /// Reads the file of a directory. Returns `None` if there is no file, or the reason if it
-    /// cannot be read.
+    /// Reads a directory's `meta.properties`. Returns `None` if the file does not exist.
     pub(crate) fn read(directory: &str) -> Option<Result<Meta, String>> {
         let path = Path::new(directory).join(META_PROPERTIES);
         let content = match fs::read_if_exists(&path) {

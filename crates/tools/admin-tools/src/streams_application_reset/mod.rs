@@ -55,11 +55,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let _printing = session.tell_of_lost_brokers(admin.cluster());
         reset(session, admin, &request, target, &servers).await
     });
-    // This does not wait for names that are still being resolved, so that Ctrl-C ends the tool
-    // immediately.
+    // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
     runtime.shutdown_background();
     match result {
-        // Kafka's tool does not print its usage for mistakes that it finds while it does its work.
+        // Kafka's tool does not print its usage for argument errors found during execution.
         Err(error) if session.compat() && error.is::<Usage>() => Err(Failure::new(one_line(&error)).into()),
         other => other,
     }
@@ -93,12 +92,10 @@ fn target(session: &mut Session, options: &Options) -> anyhow::Result<Target> {
     Ok(Target::read(session, options)?.unwrap_or(Target::Earliest))
 }
 
-/// Returns whether the output is Kafka's plain text.
 fn is_plain(session: &Session) -> bool {
     session.format() == Format::Plain
 }
 
-/// The changes to make.
 #[derive(Default)]
 struct Plan {
     inputs: NewOffsets,
@@ -124,7 +121,7 @@ async fn reset(
     let compat = session.compat();
     let internal_topics = internal_topics(request, &topics);
     if !compat {
-        // A mistake in the names must be reported before any offset changes.
+        // Report invalid topic names before changing any offset.
         let inferred = internal_topics.as_ref().map_err(|failure| failure.clone())?;
         if request.internal_topics.is_empty() {
             refuse_topics_of_others(admin, &request.application, inferred).await?;
@@ -196,8 +193,7 @@ async fn stop_if_active(session: &mut Session, admin: &Admin, request: &Request)
         Err(error) if !error.is(ErrorCode::GroupIdNotFound) => return Err(error.into()),
         Err(_) if session.compat() => return Ok(()),
         Err(_) => {
-            // The application may use the protocol of KIP-1071. In that protocol only the members
-            // themselves can leave.
+            // The application may use the KIP-1071 protocol, whose members cannot be removed.
             let described = admin.describe_streams_groups(std::slice::from_ref(group)).await.remove(group);
             let members = described.and_then(Result::ok).map_or(0, |group| group.members.len());
             if members > 0 {
@@ -240,8 +236,7 @@ async fn stop_if_active(session: &mut Session, admin: &Admin, request: &Request)
     Ok(())
 }
 
-/// Returns the topics to delete: all that the application has created, or the requested ones of
-/// them.
+/// Returns the application's internal topics to delete: all, or the requested ones.
 fn internal_topics(request: &Request, topics: &BTreeSet<String>) -> Result<Vec<String>, Failure> {
     let is_named = |topic: &String| request.input_topics.contains(topic) || request.intermediate_topics.contains(topic);
     let inferred = topics.iter().filter(|topic| !is_named(topic) && is_internal_topic(topic, &request.application));

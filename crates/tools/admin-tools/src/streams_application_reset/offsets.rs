@@ -20,7 +20,6 @@ async fn list(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: Offset
     listed.into_iter().map(|(partition, listed)| Ok((partition, listed?.offset))).try_collect_map()
 }
 
-/// Returns the end offsets of partitions.
 pub(super) async fn ends(admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
     list(admin, partitions, OffsetSpec::Latest).await
 }
@@ -65,8 +64,7 @@ pub(super) async fn new_offsets(
     within_range(session, admin, partitions, wanted).await
 }
 
-/// Returns the offset of the first record at or after a time, or the end of the partition if there
-/// is no such record.
+/// Returns the offset of the first record at or after a time, or else the log end offset.
 async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>, moment: i64) -> anyhow::Result<NewOffsets> {
     let mut offsets = list(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
     let without: BTreeSet<TopicPartition> =
@@ -82,8 +80,7 @@ async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<Topic
     Ok(offsets)
 }
 
-/// Replaces offsets outside the log by the nearer end of the log. Kafka's tool reports this even if
-/// the offset is already the end.
+/// Clamps offsets to the log's range. Kafka's tool reports this even for an offset at the end.
 async fn within_range(
     session: &mut Session,
     admin: &Admin,

@@ -45,7 +45,6 @@ pub(super) fn command() -> Command {
 /// The flags that choose the new offsets of the input topics.
 const TARGETS: [&str; 7] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
 
-/// What to reset.
 pub(super) struct Request {
     pub(super) application: String,
     /// In the order in which they were given.

@@ -57,8 +57,7 @@ pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Adm
     let mut topics = InternalTopics::new();
     if options.has("delete-all-internal-topics") {
         for (id, described) in admin.describe_streams_groups(&ids).await {
-            // A group that cannot be described cannot be deleted either, and the deletion reports
-            // the reason.
+            // Deleting such a group fails too, and reports the reason.
             let Ok(group) = described else { continue };
             let of_group = internal_topics(session, &group)?;
             if !of_group.is_empty() {

@@ -16,13 +16,11 @@ use super::rows::{self, Group, GroupOffsets, Member};
 use super::{offsets, topology};
 use crate::group_tools::{Kind, described, group_ids};
 
-/// What to show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum View {
     Offsets,
     Members,
-    /// Kafka 4.4 has put the assignor before other columns. That would break scripts, so they must
-    /// ask for it.
+    /// Kafka 4.4 inserted an assignor column. That would break scripts, so it is opt-in.
     State {
         with_assignor: bool,
     },
@@ -41,8 +39,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
     }
     let mut results = session.with_progress("Describing groups", streams_group_details(admin, &ids, false)).await;
     if session.compat() {
-        // Kafka's tool describes the groups one after the other, in the order in which they were
-        // named, until one fails.
+        // Kafka's tool describes the groups in command-line order, and stops at the first failure.
         let named: Vec<String> = options.values("group").into_iter().map(str::to_owned).collect();
         for id in if named.is_empty() { ids } else { named } {
             let Some(group) = results.remove(&id) else { continue };
@@ -127,7 +124,7 @@ async fn print_offsets(session: &mut Session, admin: &Admin, groups: &[StreamsGr
 }
 
 /// Returns whether a group has rows to show. Kafka's tool prints nothing for a group without
-/// members; outside the compatible mode this also prints the reason.
+/// members; outside compatibility mode this also prints the reason.
 fn has_rows(session: &mut Session, group: &str, state: &str, members: usize) -> anyhow::Result<bool> {
     let has_rows = GroupState::parse(state) != GroupState::Dead && members > 0;
     if has_rows || !session.compat() {

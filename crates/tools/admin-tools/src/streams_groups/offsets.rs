@@ -12,7 +12,7 @@ use ottla_wire::internal::Collect;
 use super::rows::PartitionOffset;
 use crate::group_tools::target::{Committed, committed};
 
-/// Returns the parts of a group's topology, or none if the group has not agreed on a topology yet.
+/// Returns a group's subtopologies, or none if it has no topology yet.
 pub(super) fn subtopologies(group: &StreamsGroupDescription) -> &[StreamsSubtopology] {
     group.topology.as_ref().and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default()
 }

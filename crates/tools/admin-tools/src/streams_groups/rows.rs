@@ -1,5 +1,4 @@
-//! The data that `kafka-streams-groups` shows about groups, and its formats: Kafka's padded
-//! columns, tables and JSON.
+//! The output of `kafka-streams-groups`: Kafka's padded columns, tables and JSON.
 //!
 //! Source: `StreamsGroupService.printOffsets`, `printMembers`, `printStates`;
 //! `StreamsGroupCommand.printOffsetsToReset`.
@@ -113,11 +112,10 @@ pub(super) struct Group {
     pub(super) target_assignment_epoch: i32,
     pub(super) topology_epoch: i32,
     pub(super) members: Vec<Member>,
-    /// Brokers before Kafka 4.4 do not name it.
+    /// `None` for brokers before Kafka 4.4.
     pub(super) assignor: Option<String>,
 }
 
-/// Formats a group's offsets as Kafka's tool does.
 pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
     let group_width = widest([group.group.as_str()], 15);
     let topic_width = widest(group.partitions.iter().map(|row| row.topic.as_str()), 15);
@@ -172,7 +170,6 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
     format!("{heading}\n{}", table.render(width, color))
 }
 
-/// Formats a group's state as Kafka's tool does.
 pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> String {
     let coordinator = format!("{} ({})", group.coordinator, group.coordinator_id);
     let widths = (widest([group.group.as_str()], 15), widest([coordinator.as_str()], 25));
@@ -210,7 +207,6 @@ pub(super) fn state_table(groups: &[Group]) -> Table {
     table
 }
 
-/// Formats a group's members as Kafka's tool does.
 pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
     let group_width = widest([group.group.as_str()], 15);
     let member_width = widest(group.members.iter().map(|it| it.member_id.as_str()), 15);

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::group_tools::{Kind, described};
 
-/// The status of a description that the broker's plug-in could not read.
+/// The status code for a topology description that the broker's plugin could not read.
 const ERROR: i8 = 2;
 
 #[derive(Serialize)]

@@ -20,7 +20,7 @@ use super::options::Request;
 use super::{candidates, configs, explain};
 use crate::losses;
 
-/// Kafka's warning about names that may become the same metric.
+/// Kafka's warning about topic names that may collide in metric names.
 const COLLISION_WARNING: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could \
      collide. To avoid issues it is best to use either, but not both.";
 
@@ -128,8 +128,7 @@ async fn add_partitions(
     let mut new_partitions = BTreeMap::new();
     for name in names {
         let assignments = match &request.replica_assignment {
-            // The argument contains the assignment of all partitions, and the existing ones are
-            // skipped.
+            // The argument assigns all partitions, so skip the existing ones.
             Some(assignment) => {
                 let existing = admin.cluster().metadata().topic(name).map_or(0, |topic| topic.partitions.len());
                 Some(assignment.iter().skip(existing).cloned().collect())
@@ -205,7 +204,7 @@ pub(super) async fn delete(session: &mut Session, request: &Request, admin: &Adm
     outcome.finish(session)
 }
 
-/// Prints the selected topics on standard error, before a question about them or a refusal.
+/// Lists the selected topics on standard error, before a prompt or a rejection.
 fn announce(session: &mut Session, what: &str, names: &[String]) -> anyhow::Result<()> {
     if session.compat() {
         return Ok(());

@@ -52,8 +52,7 @@ pub(super) async fn alter(
     Ok(())
 }
 
-/// Returns an error if a config to delete is not set on a topic, because the brokers would not
-/// report that.
+/// Returns an error if a config to delete is not set on a topic. Brokers do not report that.
 async fn check_deletions(request: &Request, admin: &Admin, names: &[String]) -> anyhow::Result<()> {
     if request.deleted_configs.is_empty() {
         return Ok(());

@@ -1,5 +1,4 @@
-//! The data that `kafka-topics --describe` and `--list` show, and its formats: Kafka's lines,
-//! tables and JSON.
+//! The output of `kafka-topics --describe` and `--list`: Kafka's lines, tables and JSON.
 //!
 //! Source: `TopicCommand.TopicDescription`, `TopicCommand.PartitionDescription`.
 
@@ -27,7 +26,7 @@ pub(super) struct TopicListing {
 #[serde(rename_all = "camelCase")]
 pub(super) struct TopicDescription {
     pub(super) topic: String,
-    /// `None` if the brokers are older than topic ids.
+    /// `None` if the brokers predate topic ids.
     pub(super) topic_id: Option<String>,
     pub(super) partition_count: usize,
     pub(super) replication_factor: usize,
@@ -57,7 +56,6 @@ pub(super) struct PartitionDescription {
     pub(super) last_known_elr: Option<Vec<i32>>,
 }
 
-/// The changes of a partition that is being reassigned.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Reassignment {
@@ -72,7 +70,7 @@ fn as_map<S: serde::Serializer>(pairs: &[(String, String)], serializer: S) -> Re
 }
 
 impl PartitionDescription {
-    /// Returns the final number of replicas. During a reassignment there are more for some time.
+    /// Returns the target number of replicas, ignoring the extra ones during a reassignment.
     pub(super) fn replication_factor(&self) -> usize {
         match &self.reassignment {
             Some(moving) if self.replicas.iter().any(|id| moving.adding_replicas.contains(id) || moving.removing_replicas.contains(id)) => {
@@ -104,8 +102,7 @@ impl PartitionDescription {
     }
 }
 
-/// Removes the partitions that the filters do not select, and then topics that have nothing left to
-/// show.
+/// Removes the partitions that do not match the filters, and then topics with nothing to show.
 pub(super) fn filter(topics: Vec<TopicDescription>, filters: &Filters, live_brokers: &BTreeSet<i32>) -> Vec<TopicDescription> {
     topics
         .into_iter()
@@ -129,8 +126,7 @@ fn configs(topic: &TopicDescription) -> String {
     topic.configs.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
-/// Formats the topics as Kafka's tool does. If a filter selects partitions, the lines for topics
-/// are left out.
+/// Formats the topics as Kafka's tool does. A partition filter omits the topic summary lines.
 pub(super) fn plain(topics: &[TopicDescription], filters: &Filters) -> String {
     let mut lines = String::new();
     for topic in topics {
@@ -171,7 +167,7 @@ fn state(partition: &PartitionDescription, min_insync_replicas: usize) -> TableC
 }
 
 /// Returns a heading such as `orders: 3 partitions, replication factor 1, id …`, wrapped to the
-/// terminal's width. The name is never cut, because it may appear in full only here.
+/// terminal's width. The name is never truncated, because it may appear in full only here.
 fn heading(topic: &TopicDescription, width: Option<usize>, color: bool) -> String {
     let partitions = if topic.partition_count == 1 { "partition" } else { "partitions" };
     let mut parts = vec![format!("{} {partitions}", topic.partition_count), format!("replication factor {}", topic.replication_factor)];

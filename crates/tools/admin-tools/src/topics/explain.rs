@@ -1,5 +1,4 @@
-//! Adds advice to errors about topics that the cluster refuses to create, and about unknown
-//! configs.
+//! Adds advice to errors about rejected topic creations and unknown configs.
 
 use ottla_cli::exit::Failure;
 use ottla_client::ClientError;
@@ -9,8 +8,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::options::{Request, TOPIC_CONFIGS};
 
-/// Adds advice to an error if there is any. The broker's own words stay at the beginning, because
-/// scripts may look for them.
+/// Appends advice to an error. The broker's message stays first, because scripts may match it.
 pub(super) async fn explain(error: &ClientError, request: &Request, admin: &Admin) -> anyhow::Error {
     let advice = match error.code() {
         Some(ErrorCode::InvalidConfig) if error.to_string().contains("Not a number") => Some("expected a whole number".to_owned()),

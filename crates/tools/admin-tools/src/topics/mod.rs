@@ -1,7 +1,7 @@
 //! `kafka-topics` creates, lists, describes, alters and deletes topics.
 //!
-//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: a text that is the name of a topic
-//! is not read as a pattern ([`select`]), and a pattern that would change several topics needs a
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: the exact name of a topic is not
+//! read as a pattern ([`select`]), and a pattern that would change several topics needs a
 //! confirmation. `--topic` may be repeated, and `--alter` also changes configs. Missing topics are
 //! reported while the others are shown, and errors go to standard error. Source:
 //! `org.apache.kafka.tools.TopicCommand`.
@@ -136,7 +136,7 @@ async fn list(session: &mut Session, request: &Request, admin: &Admin) -> anyhow
     Ok(Exit::SUCCESS)
 }
 
-/// Prints the user's topics, and below them those that the brokers and the services keep.
+/// Prints the user's topics, then the internal topics of the brokers and services.
 fn print_apart(session: &mut Session, mut listings: Vec<TopicListing>, exists: &dyn Fn(&str) -> bool) -> anyhow::Result<()> {
     for listing in &mut listings {
         listing.internal |= Keeper::by_name(&listing.topic, exists).is_some();
@@ -234,8 +234,7 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
     Ok(exit)
 }
 
-/// Returns the partitions that are being reassigned, or none if the cluster does not support or
-/// does not allow this request.
+/// Returns the ongoing reassignments, or none if the request is unsupported or denied.
 async fn reassignments(
     admin: &Admin,
     topics: &[ottla_client::admin::TopicDescription],
@@ -271,7 +270,7 @@ fn description(
     let configs = entries
         .into_iter()
         .filter(|entry| !entry.is_default())
-        // Kafka's tool prints Java's null for a value that it may not see.
+        // Kafka's tool prints "null" for a sensitive value.
         .map(|entry| (entry.name, entry.value.unwrap_or_else(|| "null".to_owned())))
         .collect();
     let partition_count = topic.partitions.len();

@@ -208,7 +208,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Request {
     pub(super) topics: Vec<String>,
-    /// Whether `topics` are names even if no topic has them.
+    /// Whether `topics` are always literal names, never patterns.
     pub(super) are_names: bool,
     pub(super) topic_id: Option<Uuid>,
     pub(super) partitions: Option<i32>,
@@ -222,7 +222,7 @@ pub(super) struct Request {
     pub(super) if_exists: bool,
     pub(super) if_not_exists: bool,
     pub(super) dry_run: bool,
-    /// Whether a change that may cost records gets a warning and a question.
+    /// Whether to warn and prompt before a change that may delete records.
     pub(super) asks: bool,
     pub(super) partitions_per_response: i32,
     pub(super) filters: Filters,
@@ -240,8 +240,7 @@ pub(super) struct Filters {
 }
 
 impl Filters {
-    /// Returns whether a filter selects partitions by their state. In that case the lines for
-    /// topics are left out.
+    /// Returns whether a filter selects partitions by state, which omits the topic summary lines.
     pub(super) fn by_partition(&self) -> bool {
         self.under_replicated || self.unavailable || self.under_min_isr || self.at_min_isr
     }
@@ -249,7 +248,7 @@ impl Filters {
 
 impl Request {
     /// Reads the values of the arguments. Kafka's tool does this only after it has created a
-    /// client, so with `KAFKA_CLI_COMPAT` errors count as failures of its work.
+    /// client, so with `KAFKA_CLI_COMPAT` errors count as execution failures.
     pub(super) fn read(action: Action, options: &Options, strict: bool) -> anyhow::Result<Request> {
         let topics: Vec<String> = if strict {
             options.value("topic")?.into_iter().map(str::to_owned).collect()
@@ -310,7 +309,7 @@ impl Request {
     }
 }
 
-/// Returns the error of Java's `Uuid.fromString` for a text that is not an id.
+/// Returns the error of Java's `Uuid.fromString` for an invalid id.
 pub(crate) fn kafkas_uuid_error(text: &str) -> String {
     if let Some((end, _)) = text.char_indices().nth(24) {
         return format!("Input string with prefix `{}` is too long to be decoded as a base64 UUID", &text[..end]);

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::counts::counted_with_commas;
 use crate::{group_status, tiered};
 
-/// A longer listing has no statistics, because brokers read from disk for each partition.
+/// Statistics are omitted above this many topics, because each partition costs a disk read.
 pub(super) const MAX_TOPICS: usize = 50;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_GROUPS: usize = 10;
@@ -109,7 +109,7 @@ impl TopicStats {
             Some(count) => format!("up to {}", counted_with_commas(count, "record")),
         }];
         totals.extend(partitions().map(|it| it.size_bytes).sum::<Option<i64>>().map(size));
-        // An unknown age is the minimum, and so makes the result unknown.
+        // `None` sorts first, so one unknown age makes the result unknown.
         let newest = partitions().filter(|it| it.records() != Some(0)).map(|it| it.age_ms).min().flatten();
         totals.extend(newest.map(|ms| format!("last write {}", age(ms))));
         let groups = match self.groups.as_deref() {

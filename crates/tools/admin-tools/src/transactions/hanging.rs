@@ -1,5 +1,4 @@
-//! Runs `find-hanging`, which finds transactions that are open in a partition although no
-//! coordinator will end them.
+//! Runs `find-hanging`, which finds open transactions that no coordinator will end.
 //!
 //! Source: `FindHangingTransactionsCommand`.
 
@@ -20,7 +19,7 @@ use super::{failed, kafkas_message, producers, producers_message};
 /// The largest number of partitions or topics in one request.
 const BATCH: usize = 500;
 
-/// The place to search.
+/// The partitions and minimum age for a search for hanging transactions.
 pub(super) struct Search {
     pub(super) topic: Option<String>,
     pub(super) partition: Option<i32>,
@@ -69,7 +68,6 @@ pub(super) async fn find(session: &mut Session, admin: &Admin, search: &Search) 
     Ok(Exit::SUCCESS)
 }
 
-/// Returns the partitions to search.
 async fn partitions(session: &Session, admin: &Admin, search: &Search) -> anyhow::Result<Vec<TopicPartition>> {
     let topics = match (&search.topic, search.partition) {
         (Some(topic), Some(partition)) => return Ok(vec![TopicPartition::new(topic.clone(), partition)]),

@@ -50,8 +50,7 @@ const COMMANDS: Commands = Commands {
     ],
 };
 
-/// Another name for `forceTerminateTransaction` in the style of the other commands. Kafka's tool
-/// does not have it.
+/// An ottla-only alias of `forceTerminateTransaction`, in the style of the other commands.
 const FORCE_TERMINATE: &str = "force-terminate";
 
 /// Returns the options that a command requires.
@@ -146,7 +145,7 @@ enum Transaction {
     Producer { id: i64, epoch: i16, coordinator_epoch: i32 },
 }
 
-/// The command with all its values.
+/// The parsed subcommand with its arguments.
 enum Work {
     List(ListTransactionsFilter),
     Describe(String),
@@ -161,8 +160,7 @@ fn parsed<T: FromStr>(options: &Options, name: &str) -> Result<Option<T>, Usage>
     options.last(name).map(|value| value.parse().map_err(|_| options.not_a_number(name, value))).transpose()
 }
 
-/// Returns the value of an option in milliseconds. A number has this unit, and a duration may have
-/// its own units.
+/// Parses an option as milliseconds. A plain number is multiplied by `unit_ms`.
 fn duration_ms(session: &Session, options: &Options, name: &str, unit_ms: i64) -> Result<Option<i64>, Usage> {
     let Some(text) = options.last(name) else { return Ok(None) };
     match text.parse::<i64>() {
@@ -234,7 +232,7 @@ fn failed(session: &Session, what: impl Display, error: ClientError, kafkas: imp
     Failure::new(format!("{what}: {}. {MORE}", kafkas.into())).caused_by(&error).into()
 }
 
-/// Returns the message of an error that Kafka's client does not change.
+/// Returns the error's message as Kafka's client passes it through.
 fn kafkas_message(error: &ClientError) -> String {
     match error {
         ClientError::Api(error) => error.message().to_owned(),

@@ -1,5 +1,5 @@
 //! `--ack-pattern` of `kafka-verifiable-share-consumer`: chooses each record's acknowledgement by
-//! its offset, and counts the types that the broker has taken.
+//! its offset, and counts the types that the broker has accepted.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +18,7 @@ const TYPES: [Named; 4] = [
 
 pub(super) struct AckPattern {
     types: Vec<Named>,
-    /// The records that are renewed or wait for an answer, by partition and offset.
+    /// The records that are renewed or await an acknowledgement response, by partition and offset.
     open: Mutex<BTreeMap<(i32, i64), Open>>,
 }
 
@@ -52,7 +52,7 @@ impl AckPattern {
         kind
     }
 
-    /// Notes the broker's answer for these offsets, and returns how many had each type.
+    /// Records the broker's response for these offsets, and returns the count per acknowledge type.
     pub(super) fn answered(&self, partition: i32, offsets: &[i64]) -> BTreeMap<&'static str, u64> {
         let mut open = self.open.lock();
         let mut counts = BTreeMap::new();

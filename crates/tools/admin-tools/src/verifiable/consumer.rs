@@ -1,8 +1,7 @@
 //! `kafka-verifiable-consumer` reads a topic in a group, and prints rebalances, records and commits
 //! as events.
 //!
-//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if an error ends the tool, the exit
-//! code is 1.
+//! Unlike Kafka's tool, it exits with 1 after an error, unless `KAFKA_CLI_COMPAT` is set.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -78,8 +77,7 @@ impl Request {
             return Err(Usage(format!("--group-protocol takes classic or consumer, not '{protocol}'")).into());
         }
         let strategy = options.value("assignment-strategy")?.unwrap_or("org.apache.kafka.clients.consumer.RangeAssignor");
-        // As in Kafka's tool, these settings take precedence over the file even if their flags are
-        // missing.
+        // As in Kafka's tool, these settings override the file even if their flags are missing.
         let mut settings = vec![
             ("group.id", options.value("group-id")?.unwrap_or_default().to_owned()),
             ("group.protocol", protocol.to_ascii_lowercase()),
@@ -114,7 +112,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(consume(session, &request));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
@@ -190,8 +188,7 @@ fn place<const N: usize>(partition: &TopicPartition, more: [(&str, i64); N]) -> 
     place
 }
 
-/// Reads until there are enough records, the reader of the events is gone, or a signal comes.
-/// Returns the exit code of that signal.
+/// Consumes until the record limit, a closed stdout or a signal. Returns the signal's exit code.
 async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: &mut Signals) -> Result<Option<Exit>, ConsumerError> {
     let teller = events.teller();
     consumer.subscribe([request.topic.as_str()])?;
@@ -209,7 +206,7 @@ async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: 
         let wanted = left;
         let offsets = tell_records(teller, &records, request.verbose, &mut left);
         if !request.commits {
-            // An automatic commit takes the positions, so they must not be past what was printed.
+            // Auto-commit uses the positions, so they must not be past what was printed.
             let printed = if events.is_broken() { 0 } else { wanted - left };
             for run in records[printed..].chunk_by(are_of_one_partition).rev() {
                 // This fails only for a partition that is lost, which is not committed either.

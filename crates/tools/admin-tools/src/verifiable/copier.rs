@@ -29,7 +29,7 @@ use serde_json::json;
 pub const TOOL: Tool = Tool { name: "kafka-transactional-message-copier", parser: Parser::Argparse4j, command, run };
 
 const POLL: Duration = Duration::from_millis(200);
-/// The bounce of a broker fails a few transactions in a row, and a missing right fails all.
+/// A broker restart fails a few transactions in a row; a missing permission fails all of them.
 const MAX_FAILURES_IN_A_ROW: u32 = 20;
 
 fn command() -> Command {
@@ -96,7 +96,8 @@ impl Request {
             .flag("max.poll.records", size.to_string())
             .flag("max.poll.interval.ms", "180000")
             .flag("session.timeout.ms", "10000")
-            // `Copier::rebalances` needs an assignor that names all partitions each time.
+            // `Copier::rebalances` needs an eager assignor, which reports the full assignment each
+            // time.
             .flag("partition.assignment.strategy", "org.apache.kafka.clients.consumer.RangeAssignor");
         let producer = producer.build().map_err(ConnectError::from)?;
         session.warn_of_config(producer.warnings());
@@ -119,7 +120,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(copy(session, &request));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
@@ -147,7 +148,7 @@ struct Copier<'a> {
     consumer: Consumer,
     /// The whole assignment after each rebalance.
     rebalances: Receiver<Vec<TopicPartition>>,
-    /// Where each partition ended when it was assigned, or `None` before the first rebalance.
+    /// The end offset of each partition when it was assigned, or `None` before the first rebalance.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     copied: i64,
     copied_since_rebalance: i64,
@@ -161,7 +162,7 @@ impl<'a> Copier<'a> {
         let producer =
             connect::reach_or_begin::<Producer>(session, &request.producer, Some(connect::call_limit(&request.producer))).await?;
         if !session.compat() {
-            // The consumer would create a misspelt topic, and the copy of nothing would succeed.
+            // The consumer would auto-create a misspelt topic, and an empty copy would succeed.
             let topic = &request.input.topic;
             producer.cluster().topic(topic, AutoCreate::Never).await.with_context(|| format!("cannot read --input-topic {topic}"))?;
         }
@@ -194,7 +195,7 @@ impl<'a> Copier<'a> {
         Ok(copier)
     }
 
-    /// A signal ends the wait for records. Only a second one ends a transaction that has begun.
+    /// Runs the copy loop. A signal stops it between transactions; a second one interrupts them.
     async fn copy_all(&mut self, session: &mut Session, signals: &mut Signals) -> anyhow::Result<Exit> {
         while self.remaining > 0 {
             self.print(session, "ProcessLoop")?;
@@ -282,8 +283,8 @@ impl<'a> Copier<'a> {
         if commits { self.producer.commit_transaction().await } else { Ok(()) }
     }
 
-    /// Makes the consumer return these records again. Kafka's tool asks for the committed offsets,
-    /// which a former coordinator may answer with old ones.
+    /// Seeks back to these records. Kafka's tool fetches the committed offsets instead, which a
+    /// former coordinator may return stale.
     fn rewind(&self, records: &[ConsumerRecord]) -> anyhow::Result<()> {
         let mut firsts = BTreeMap::new();
         for record in records {
@@ -308,7 +309,7 @@ impl<'a> Copier<'a> {
         self.count_remaining().await
     }
 
-    /// Counts the offsets up to the ends. During a rebalance the last count stays.
+    /// Updates the number of offsets left to copy. During a rebalance it keeps the last count.
     async fn count_remaining(&mut self) -> anyhow::Result<()> {
         let Some(ends) = &self.ends else { return Ok(()) };
         let mut remaining = 0;

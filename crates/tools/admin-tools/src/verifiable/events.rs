@@ -1,7 +1,7 @@
 //! Writes events to standard output, in the order in which they are reported.
 //!
-//! Invariant: an event is written when [`Teller::tell`] returns. So a slow reader holds the client
-//! up, as in Kafka's tools, and a killed tool has printed all that it has confirmed.
+//! Invariant: an event is written when [`Teller::tell`] returns. So a slow reader blocks the
+//! client, as in Kafka's tools, and a killed tool has printed all that it has confirmed.
 
 use std::io::{self, Write};
 use std::sync::{Arc, MutexGuard, OnceLock};
@@ -26,8 +26,7 @@ struct Output {
 }
 
 impl Teller {
-    /// Reports that this has just happened. `details` is an object whose fields follow the time and
-    /// the name.
+    /// Writes an event with the current time. The fields of `details` follow the time and name.
     pub(super) fn tell(&self, name: &str, details: Value) {
         let mut event = Map::from_iter([("timestamp".to_owned(), json!(self.0.clock.now_ms())), ("name".to_owned(), json!(name))]);
         if let Value::Object(details) = details {
@@ -58,7 +57,7 @@ impl Events {
         &self.0
     }
 
-    /// Returns whether an event could not be written, for example because the reader is gone.
+    /// Returns whether writing an event failed, for example because the pipe was closed.
     pub(super) fn is_broken(&self) -> bool {
         self.failure().is_some()
     }

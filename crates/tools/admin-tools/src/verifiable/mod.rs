@@ -47,8 +47,7 @@ fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
     }
 }
 
-/// Returns an error if both a flag and its former name were given, and prints a notice if the
-/// former name was used.
+/// Rejects `--command-config` together with its deprecated name, and warns about the latter.
 fn former_config(session: &mut Session, options: &Options, former: &str) -> anyhow::Result<()> {
     if options.has(former) && options.has("command-config") {
         return Err(Usage(format!("Options --{former} and --command-config are mutually exclusive.")).into());
@@ -61,7 +60,6 @@ fn former_config(session: &mut Session, options: &Options, former: &str) -> anyh
     Ok(())
 }
 
-/// Reports one record as an event.
 fn tell_record(teller: &Teller, record: &ConsumerRecord) {
     let text = |bytes: Option<&[u8]>| bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let details = json!({
@@ -74,8 +72,8 @@ fn tell_record(teller: &Teller, record: &ConsumerRecord) {
     teller.tell("record_data", details);
 }
 
-/// Returns the client. In the compatible mode returns `None` if the client was not let in, because
-/// Kafka's tool continues in that case, provided that the addresses can be resolved.
+/// Returns the connected client. Compatibility mode returns `None` after a failed connection,
+/// because Kafka's tool continues as long as the addresses resolve.
 fn or_go_on<T>(session: &mut Session, connected: Result<T, impl Into<anyhow::Error>>) -> anyhow::Result<Option<T>> {
     match connected.map_err(Into::into) {
         Ok(client) => Ok(Some(client)),

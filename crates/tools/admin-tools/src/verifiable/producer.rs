@@ -1,8 +1,6 @@
-//! `kafka-verifiable-producer` sends the numbers from 0 on, and prints which of them were
-//! acknowledged.
+//! `kafka-verifiable-producer` sends increasing integers, and prints which were acknowledged.
 //!
-//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: the exit code is 1 if a record was
-//! not delivered.
+//! Unlike Kafka's tool, it exits with 1 after a failed delivery, unless `KAFKA_CLI_COMPAT` is set.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -97,7 +95,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     super::former_config(session, options, "producer.config")?;
     let mut builder = connect::client_builder(session, options, ClientKind::Producer, ["command-config", "producer.config"])?;
     if options.has("acks") {
-        // In Kafka's tool the file goes before the flag.
+        // In Kafka's tool the config file overrides the flag.
         builder = if session.compat() {
             builder.set(Source::Environment, "acks", acks.to_string())
         } else {
@@ -109,7 +107,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     session.warn_of_config(config.warnings());
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(produce(session, &request, &config));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
@@ -165,13 +163,13 @@ struct Sending<'a> {
     teller: Teller,
     sent: u64,
     acked: Arc<AtomicU64>,
-    /// The longest time to wait for a topic.
+    /// How long to wait for topic metadata.
     max_block: Duration,
     clock: SystemClock,
 }
 
 impl Sending<'_> {
-    /// Sends all records, or stops when the reader of the events is gone.
+    /// Sends all records, or stops when standard output is closed.
     async fn all(&mut self, started: Instant, is_broken: impl Fn() -> bool) {
         let start_ms = self.clock.now_ms();
         let mut create_time = self.request.create_time;
@@ -232,7 +230,7 @@ impl Sending<'_> {
     }
 }
 
-/// Reports a record that was not delivered, in the words of Kafka's exceptions.
+/// Reports an undelivered record with Kafka's exception class and message.
 fn failed(teller: &Teller, (topic, key, value): &(String, Option<String>, String), error: &ClientError, max_block: Duration) {
     const TIMEOUT: &str = "TimeoutException";
     let not_present = format!("Topic {topic} not present in metadata after {} ms.", max_block.as_millis());

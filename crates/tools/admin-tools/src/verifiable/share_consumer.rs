@@ -112,7 +112,6 @@ impl Request {
         })
     }
 
-    /// Returns whether enough records are acknowledged.
     fn is_enough(&self, acknowledged: &Acknowledged) -> bool {
         self.max_messages.is_some_and(|max| acknowledged.count.load(Ordering::Relaxed) >= max)
     }
@@ -129,7 +128,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(consume(session, &request));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
@@ -194,8 +193,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     }
 }
 
-/// Reads until enough records are acknowledged, the reader of the events is gone, or a signal
-/// comes. Returns the exit code of that signal.
+/// Consumes until enough acknowledgements, a closed stdout or a signal, whose exit code it returns.
 async fn read(
     request: &Request,
     consumer: &ShareConsumer,

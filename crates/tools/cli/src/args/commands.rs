@@ -1,5 +1,4 @@
-//! The commands of a tool, such as `describe` in `kafka-features describe`. Argparse4j calls them
-//! subparsers.
+//! Subcommands (argparse4j's subparsers), such as `describe` in `kafka-features describe`.
 //!
 //! Beyond Kafka: options may stand both before and after the command.
 
@@ -63,8 +62,7 @@ impl Commands {
         Ok(command.name)
     }
 
-    /// Returns an error in Kafka's words if an option is on the wrong side of the command, because
-    /// Kafka's tools do not know the option there.
+    /// Returns Kafka's error for an option on the wrong side of the subcommand.
     fn check_places(&self, options: &Options, command: &ToolCommand) -> Result<(), Usage> {
         let leads = |option: &&&str| options.leading.iter().any(|leading| leading == **option);
         let early = command.options.iter().find(leads);
@@ -77,8 +75,7 @@ impl Commands {
 }
 
 impl Options {
-    /// Returns the number that an option of a command takes. `letter` is the option's short form
-    /// for the error message, as in `/-i`.
+    /// Parses an integer option. `letter` is its short form for the error message, as in `/-i`.
     pub fn integer(&self, name: &str, letter: &str) -> Result<Option<i32>, Usage> {
         let Some(text) = self.last(name) else { return Ok(None) };
         text.parse().map(Some).map_err(|_| {

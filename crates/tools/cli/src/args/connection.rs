@@ -10,7 +10,6 @@ use crate::{advertised, time};
 
 const OTTLA: &str = "ottla";
 
-/// Defines `--connect-to`.
 pub(super) fn connect_to() -> Arg {
     super::value(advertised::FLAG, "ADVERTISED=ACTUAL", "Reach a broker at another address").help_heading("Connection").long_help(
         "Connect to ACTUAL whenever the cluster advertises ADVERTISED, for example through a forwarded port: \
@@ -25,7 +24,7 @@ pub fn called_through_ottla(command: Command) -> Command {
 
 /// Expands the values in `words`, which are `--name` and `--name=value`.
 pub(super) fn expand(command: &Command, words: &mut [String]) {
-    // Under Kafka's names an address without a port stays an error.
+    // When invoked as `kafka-*`, an address without a port stays an error.
     let is_ottla = command.get_bin_name() == Some(OTTLA) || !command.get_name().starts_with("kafka-");
     let has = |id: &str| command.get_arguments().any(|arg| arg.get_id() == id);
     for word in words {
@@ -35,7 +34,8 @@ pub(super) fn expand(command: &Command, words: &mut [String]) {
             "--broker-list" if has("bootstrap-server") => continue,
             "--bootstrap-server" | "--to-bootstrap-server" | "--broker-list" if is_ottla => format!("{flag}={}", with_default_port(value)),
             "--timeout" | "--timeout-ms" => match time::duration_ms(value) {
-                // The console producer's plain number is linger.ms, which nobody means by `5s`.
+                // In the console producer a plain `--timeout` is linger.ms; `5s` means a real
+                // timeout.
                 Ok(millis) if has("max-block-ms") => format!("--max-block-ms={millis}"),
                 Ok(millis) => format!("{flag}={millis}"),
                 Err(_) => continue,
@@ -51,7 +51,7 @@ impl Options {
         Some(self.values_if_defined(flag)).filter(|values| !values.is_empty()).map(|values| values.join(","))
     }
 
-    /// Returns an error if a value of these two flags is malformed.
+    /// Returns an error if a value of `--connect-to` or `--to-connect-to` is malformed.
     pub(super) fn check_mappings(self) -> Result<Options, Usage> {
         // With several profiles, `ottla ui` takes PROFILE=VALUE, and parses each profile's flags again.
         if self.values_if_defined("profile").len() < 2 {

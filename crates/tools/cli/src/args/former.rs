@@ -1,5 +1,4 @@
-//! Flags of earlier releases of Kafka, which tutorials still show, and what happened to each of
-//! them.
+//! Handles renamed and removed flags of earlier Kafka releases, which tutorials still show.
 
 use clap::{Arg, Command};
 
@@ -46,10 +45,9 @@ const FORMER: &[(&str, Fate)] = &[
 
 /// How the parser reads a former flag.
 pub(super) enum Read<'a> {
-    /// As this argument, after this notice.
+    /// The parser prints the notice and treats the flag as this argument.
     As(&'a Arg, String),
-    /// The parser ignores the flag and prints this notice. With `true` it also skips the value that
-    /// belongs to the flag.
+    /// The parser ignores the flag and prints the notice. With `true` it also skips its value.
     Skipped(bool, String),
 }
 
@@ -58,8 +56,7 @@ pub(super) enum Read<'a> {
 pub(super) fn read<'a>(command: &'a Command, name: &str, attached: Option<&str>, next: Option<&str>) -> Result<Option<Read<'a>>, Usage> {
     let find = |name: &str| command.get_arguments().find(|arg| arg.get_long() == Some(name));
     if name == "zookeeper" && find("bootstrap-server").is_some() {
-        // Tutorials run ZooKeeper and the broker on the same machine, so the local address is right
-        // for both.
+        // Tutorials run ZooKeeper and the broker on one machine, so suggest the same host.
         let host = attached.or(next).and_then(|address| address.split([':', ',', '/']).next());
         let host = host.filter(|host| matches!(*host, "localhost" | "127.0.0.1")).unwrap_or("HOST");
         return Err(Usage(format!("Kafka no longer uses ZooKeeper; replace --zookeeper with --bootstrap-server {host}:9092")));

@@ -1,4 +1,4 @@
-//! The flags that were added to tools after a release.
+//! Lists the flags added in later releases, so that they do not break existing abbreviations.
 //!
 //! Invariant: an abbreviation keeps its meaning, because it stands for the oldest flags that begin
 //! with it. `tests/released/abbreviations.txt` has those of the last release.
@@ -9,8 +9,7 @@ use super::WAIT_LIMIT;
 
 const LAG_CHECKS: &[&str] = &["status", "max", "max-age", "wait"];
 
-/// Each addition, the oldest first: a part of the tools' names, and the ids of the flags. An id
-/// that ends with `*` stands for all that begin so.
+/// Added flags, oldest first, as (substring of the tool name, flag ids). A final `*` is a wildcard.
 const ADDITIONS: &[(&str, &[&str])] = &[
     ("", &[WAIT_LIMIT]),
     ("check", &["config", "override"]),
@@ -39,7 +38,7 @@ const ADDITIONS: &[(&str, &[&str])] = &[
     ("", &["connect-to", "to-connect-to"]),
 ];
 
-/// Keeps the oldest of these flags.
+/// Keeps only the flags that were introduced earliest.
 pub(super) fn keep_oldest(command: &Command, flags: &mut Vec<&Arg>) {
     let addition = |arg: &Arg| {
         let id = arg.get_id().as_str();

@@ -1,4 +1,4 @@
-//! Reads flags of one letter, such as `-p 3`, `-p3` and `-fn 5`, in the commands that define some.
+//! Parses short flags, such as `-p 3`, `-p3` and `-fn 5`, in the commands that define some.
 //!
 //! Kafka's tools define none: there `-p` is short for whichever flag begins with that letter.
 
@@ -8,8 +8,7 @@ use crate::exit::Usage;
 
 const DASHED_NAME: &str = "put '--' before a name that starts with '-'";
 
-/// Letters that users know from kcat, rpk, jq and kubectl, each with a flag and the hint for the
-/// commands that have that flag.
+/// Short flags known from kcat, rpk, jq and kubectl, with the equivalent long flag and a hint.
 const HINTS: &[(char, &str, &str)] = &[
     ('X', "command-config", "put client properties in a file and pass it with --command-config FILE"),
     ('F', "command-config", "use --command-config FILE for client properties"),
@@ -22,7 +21,7 @@ const HINTS: &[(char, &str, &str)] = &[
     ('K', "format", "use --format '%k:%s' for a key and a value"),
 ];
 
-/// Returns the end of the error for an unknown letter, which begins `word`. It may be empty.
+/// Returns the hint, possibly empty, to append to the error for an unknown short flag in `word`.
 fn hint(command: &Command, letter: char, word: &str) -> String {
     let flags = || command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(|arg| arg.get_long());
     if let Some((.., hint)) = HINTS.iter().find(|(known, flag, _)| *known == letter && flags().any(|long| long == *flag)) {
@@ -36,8 +35,8 @@ fn hint(command: &Command, letter: char, word: &str) -> String {
     }
 }
 
-/// Returns the word with its first letter spelt out, and the letters that remain as another word.
-/// Returns `None` if the word is not a flag of one letter.
+/// Expands the first short flag in `word` to its long form, and returns any remaining short flags
+/// separately. Returns `None` if `word` is not a short flag.
 pub(super) fn spelt_out(command: &Command, word: &str) -> Result<Option<(String, Option<String>)>, Usage> {
     let Some(body) = word.strip_prefix('-').filter(|body| !body.starts_with('-')) else { return Ok(None) };
     let Some(letter) = body.chars().next() else { return Ok(None) };

@@ -1,5 +1,4 @@
-//! Hints for words that a tool does not take: an option of another tool, or an option that was
-//! typed as a command.
+//! Hints for unknown arguments: an option of another tool, or an option typed as a subcommand.
 
 use std::cmp::Reverse;
 
@@ -12,8 +11,7 @@ use super::OtherTools;
 /// A hint names at most this many tools.
 const NAMED: usize = 3;
 
-/// Returns the end of a message that names the tools with this option, or with a similar one. It is
-/// empty if there are none.
+/// Returns an error suffix, possibly empty, that names the tools with this or a similar option.
 pub(super) fn of_other_tools(command: &Command, name: &str, other_tools: OtherTools) -> String {
     let mut others = other_tools(command.get_name());
     // A user most likely confused two tools with similar names.
@@ -33,8 +31,7 @@ fn shown_options(command: &Command) -> impl Iterator<Item = &str> {
     command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(Arg::get_long)
 }
 
-/// Returns the end of a message that names the option for a word such as `list` in
-/// `kafka-topics list`. It is empty if there is none.
+/// Returns an error suffix, possibly empty, that suggests e.g. `--list` for `kafka-topics list`.
 pub fn as_option(command: &Command, word: &str) -> String {
     let meant = match word {
         "ls" => "list",

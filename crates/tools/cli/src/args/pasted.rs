@@ -16,7 +16,7 @@ fn is_hidden_blank(letter: char) -> bool {
 
 const QUOTES: [(char, char); 8] = [('“', '”'), ('”', '”'), ('„', '“'), ('„', '”'), ('‘', '’'), ('’', '’'), ('‚', '‘'), ('«', '»')];
 
-/// A value, and the text that followed it after a hidden blank.
+/// A flag's value, and any text that followed it after an invisible or non-breaking space.
 pub(super) struct Value {
     pub(super) text: String,
     pub(super) rest: Option<String>,
@@ -40,20 +40,18 @@ pub(super) fn flag(word: &str) -> Option<(String, Option<String>)> {
     }
 }
 
-/// Returns whether the values of an argument are the user's own text, which may contain any
-/// character.
+/// Returns whether an argument takes free-form text, which may contain any character.
 pub(super) fn is_free_text(arg: &Arg) -> bool {
     let kind = arg.get_value_names().and_then(|names| names.first());
     kind.is_some_and(|kind| matches!(kind.as_str(), "KEY" | "NAME:VALUE" | "NAME:REGEX" | "NAME=VALUE" | "REGEX" | "PATTERN" | "TEMPLATE"))
 }
 
-/// Returns the value that the user meant: without the quotes of a web page around it, and without a
-/// second `=` before it.
+/// Strips typographic quotes and a doubled `=` from a pasted value.
 pub(super) fn value(command: &Command, arg: &Arg, text: String, attached: bool) -> Value {
     let is_key = arg.get_value_names().is_some_and(|names| names.iter().any(|name| name == "KEY"));
     let mut value = Value { text, rest: None };
     if !is_free_text(arg) {
-        // With hidden blanks, the shell passes `localhost:9092 --topic t` as a single word.
+        // With non-breaking spaces, the shell passes `localhost:9092 --topic t` as one argument.
         let next_flag =
             value.text.char_indices().find(|&(at, letter)| is_hidden_blank(letter) && begins_with_flag(command, &value.text[at..]));
         if let Some((at, _)) = next_flag {

@@ -1,5 +1,4 @@
-//! Rewrites the words that the user typed into words for clap, by the rules of Kafka's own parser
-//! (jopt-simple).
+//! Normalizes a command line for clap, following the rules of Kafka's parser (jopt-simple).
 //!
 //! Sources: `joptsimple.OptionParser`, `org.apache.kafka.server.util.CommandLineUtils`.
 
@@ -17,13 +16,13 @@ use crate::exit::Usage;
 pub(super) struct Rewritten {
     /// `--name` and `--name=value`, in the order in which they were given.
     pub(super) words: Vec<String>,
-    /// Words that belong to no flag.
+    /// The non-option arguments.
     pub(super) stray: Vec<String>,
-    /// The stray words that follow a flag, each with the place of that flag in `words`.
+    /// The non-option arguments that follow a flag, each with that flag's index in `words`.
     pub(super) stray_after: Vec<(usize, String)>,
     /// The number of `words` that were typed before the first of `stray`.
     pub(super) before_stray: usize,
-    /// Notices for the user about flags that were read as other flags.
+    /// Notices about reinterpreted flags, such as renamed ones.
     pub(super) notices: Vec<String>,
 }
 
@@ -45,7 +44,7 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
         return Ok(servers);
     }
     let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
-    // A short command hides the flags of its tool that do not go with its verb.
+    // A short command hides the underlying tool's flags that do not apply to its subcommand.
     if command.get_arguments().any(|arg| arg.get_short().is_some()) {
         candidates.retain(|arg| !arg.is_hide_set());
     }
@@ -65,8 +64,7 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
     }
 }
 
-/// Returns the flag that a word stands for, and the value in the same word. Of several letters in one
-/// word, it is the last.
+/// Resolves an argument to its flag and attached value. Of combined short flags, returns the last.
 pub fn meant<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Option<String>)> {
     let mut word = word.to_owned();
     for _ in command.get_arguments() {
@@ -86,8 +84,7 @@ fn next_value(args: &mut VecDeque<String>, lenient: bool) -> Option<String> {
     args.pop_front()
 }
 
-/// Rewrites the words after the tool's name. `strict` turns off everything that goes beyond Kafka,
-/// and uses Kafka's messages.
+/// Rewrites the arguments after the tool's name. `strict` uses only Kafka's rules and messages.
 pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_tools: OtherTools) -> Result<Rewritten, Usage> {
     let mut rewritten = Rewritten::default();
     let mut args: VecDeque<String> = args.iter().cloned().collect();

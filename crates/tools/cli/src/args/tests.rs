@@ -1,4 +1,4 @@
-//! Tests of the rules by which words become options.
+//! Tests for argument parsing.
 
 use super::*;
 

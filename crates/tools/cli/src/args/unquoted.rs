@@ -1,8 +1,8 @@
-//! Finds a value that the shell has cut in two because its quotes are missing, as in
-//! `--before-time -1d 12h` or `--delete --group night shift`.
+//! Finds a value that the shell has split because its quotes are missing, as in `--before-time -1d
+//! 12h` or `--delete --group night shift`.
 //!
-//! Kafka's tools ignore the second word. Here a call that deletes or moves something is refused,
-//! because the first word alone names something else.
+//! Kafka's tools ignore the second word. Here a command that deletes or moves something is
+//! rejected, because the first word alone would select something else.
 
 use super::Options;
 use crate::exit::Usage;
@@ -36,7 +36,7 @@ impl Options {
         for (at, word) in &self.stray_after {
             let Some((flag, value)) = self.given.get(*at).and_then(|given| given.trim_start_matches('-').split_once('=')) else { continue };
             if !word.trim().is_empty() && !HARMLESS.contains(&flag) {
-                // The word may be the end of a password.
+                // Do not print the word: it may be the end of a password.
                 let which = if value.contains('=') { "a word".to_owned() } else { format!("'{word}'") };
                 return Err(Usage(format!("{which} after the value of --{flag} belongs to no option; quote values that contain spaces")));
             }

@@ -1,7 +1,7 @@
-//! Makes the first connection of every tool, and waits for a cluster that is not there yet.
+//! Makes every tool's initial connection, and retries while the cluster is starting.
 //!
-//! Scripts start a tool beside a broker and rely on it to wait, as Kafka's tools do. The library
-//! fails at once, because a program can decide for itself whether to try again.
+//! Scripts start a tool together with a broker and rely on it to wait, as Kafka's tools do. The
+//! client library fails immediately, because a program can decide whether to retry.
 //!
 //! Invariant: only this file connects a tool's clients. Completions and `ottla health` are the
 //! exceptions, because they must answer at once.
@@ -28,11 +28,11 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_m
 /// The first attempt may take this long even if the tool's limit is shorter. A consumer's limit is
 /// about records, and must not keep it from reaching a broker that runs.
 const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
-/// The extra time in which the first attempt can end by itself, with an error that names a cause.
+/// Extra time for the first attempt to fail with its own, more specific error.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// A client of the library.
-// Hidden, so that the pages of the library do not list it among their traits.
+/// A client type that a tool can connect: admin, producer, consumer or share consumer.
+// Hidden, so that rustdoc does not list it among the traits of the public clients.
 #[doc(hidden)]
 pub trait Client: Sized + 'static {
     type Error: From<ClientError>;
@@ -120,8 +120,8 @@ pub async fn reach<C: Client>(session: &Session, config: &ClientConfig) -> Resul
     reach_within(session, config, Some(call_limit(config))).await
 }
 
-/// Connects a client. Waits for the cluster as long as `--timeout` says, or else for `limit`, or
-/// else without end. Returns the error of the last attempt.
+/// Connects a client, retrying until `--timeout`, else `limit`, else indefinitely. Returns the
+/// error of the last attempt.
 pub async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
     let config = &limited(session, config);
     // The upper bound keeps the deadline within the range of the clock.
@@ -163,9 +163,8 @@ pub async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, l
     }
 }
 
-/// Does the same as [`reach_within`], for a tool that begins its work without a broker in Kafka. In
-/// the compatible mode this returns a client that connects later, so that single records fail and
-/// not the whole call.
+/// Like [`reach_within`], for tools that start without a broker in Kafka. Compatibility mode
+/// returns a lazily connecting client, so that single records fail rather than the whole command.
 pub async fn reach_or_begin<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
     if !session.compat() {
         return reach_within(session, config, limit).await;
@@ -177,7 +176,7 @@ pub async fn reach_or_begin<C: Client>(session: &Session, config: &ClientConfig,
     }
 }
 
-/// Runs the command of a login before a spinner can overwrite its question at the terminal.
+/// Runs the credential command first, so that a spinner cannot overwrite its prompt.
 fn get_secret(config: &ClientConfig, deadline: Option<Instant>) -> Boxed<'_, Result<(), ClientError>> {
     Box::pin(async move {
         let prepared = ottla_client::internal::prepare_login(config);
@@ -198,12 +197,12 @@ fn limited(session: &Session, config: &ClientConfig) -> ClientConfig {
 fn may_pass(session: &Session, error: &ClientError) -> bool {
     match error {
         _ if error.authentication().is_some() => false,
-        // The user may have meant another cluster. Only `--timeout` asks to wait for this one.
+        // The user may have meant another cluster, so wait for localhost only with `--timeout`.
         _ if session.lacks_local_broker(error) && session.wait_limit().is_none() => false,
         // Kafka's tools cannot even create a client without an address.
         ClientError::Connect(failures) if session.compat() && has_no_address(failures) => false,
         ClientError::Connect(failures) => {
-            // A name can have several addresses. An answer at one of them counts for all.
+            // A host name can have several addresses. A permanent error at one counts for all.
             let hopeless: BTreeSet<&str> = failures.failures.iter().filter(|it| is_hopeless(&it.error)).map(|it| &*it.server).collect_set();
             failures.failures.iter().any(|failure| !hopeless.contains(&*failure.server))
         }
@@ -213,9 +212,8 @@ fn may_pass(session: &Session, error: &ClientError) -> bool {
     }
 }
 
-/// Returns whether something has answered, but cannot be talked to. A port that only closes
-/// connections does not count, because the proxy in front of a container does that until the broker
-/// listens.
+/// Returns whether the peer responded with a permanent error. A port that only closes connections
+/// does not count, because a container's port proxy does that until the broker listens.
 fn is_hopeless(error: &ConnectError) -> bool {
     match error {
         ConnectError::Disconnected(reason) => !reason.is_broken_off(),

@@ -7,7 +7,7 @@ use ottla_serdes::internal::RegistryUrl;
 
 use crate::client_properties::BOOTSTRAP_PROPERTIES;
 
-/// Hosts and ports, each in one spelling.
+/// A set of normalized (host, port) pairs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Addresses(BTreeSet<(String, String)>);
 
@@ -21,7 +21,7 @@ pub(super) fn of_registry(urls: &[RegistryUrl]) -> Addresses {
 }
 
 impl Addresses {
-    /// Parses a list with commas. It refuses nothing, because the client checks the addresses.
+    /// Parses a comma-separated list. It rejects nothing, because the client validates addresses.
     pub(super) fn parse(text: &str) -> Addresses {
         let one = |text: &str| {
             let address = text.split_once("://").map_or(text, |(_, address)| address);

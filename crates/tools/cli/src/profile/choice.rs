@@ -1,12 +1,13 @@
-//! Decides which profile gives a client its properties, and which profiles guard its cluster.
+//! Selects the profile that configures a client, and the profiles whose guards (read-only or
+//! confirm-first) apply to its cluster.
 //!
 //! The address comes from the first of these: the command line and its files, `--profile`,
 //! `KAFKA_PROFILE` or `KAFKA_BOOTSTRAP_SERVERS` (which must agree), the profile in use, and for
 //! ottla's own commands the local broker.
 //!
-//! Invariant: a profile's login goes only to its own addresses and to the nodes that its cluster
-//! has named, unless one command line names both the profile and another address, or maps one of
-//! them with `--connect-to`. Invariant: a guard protects its cluster however the address was given,
+//! Invariant: a profile's credentials go only to its own addresses and to its cluster's advertised
+//! nodes, unless one command line names both the profile and another address, or maps one of them
+//! with `--connect-to`. Invariant: a guard protects its cluster however the address was given,
 //! unless the user has chosen another profile for that same cluster, or has chosen none and only
 //! creates a topic.
 
@@ -36,14 +37,13 @@ pub(crate) enum ChosenBy {
     Use,
 }
 
-/// The profile that the user has chosen.
 pub(crate) struct ChosenProfile<'a> {
     pub(crate) name: &'a str,
     pub(crate) properties: &'a BTreeMap<String, String>,
     pub(crate) by: ChosenBy,
 }
 
-/// A profile, and what is known about its cluster.
+/// A profile, with its cluster's cached id and addresses.
 #[derive(Clone, Debug)]
 struct Known {
     name: String,
@@ -65,7 +65,7 @@ impl Known {
         Known { name: name.to_owned(), read_only: entry.read_only, ask_first: entry.ask_first, properties, addresses, cluster_id: seen.id }
     }
 
-    /// Returns whether the cluster is known by an id that other clusters are unlikely to have.
+    /// Returns whether the cluster's id is known and is not a widely shared default.
     fn has_own_id(&self) -> bool {
         self.cluster_id.as_deref().is_some_and(|id| !COMMON_IDS.contains(&id))
     }
@@ -92,8 +92,7 @@ impl Known {
         own.contains_any(given) || own.resolves_like(given)
     }
 
-    /// Returns whether the cluster at `given` is this profile's. `met` is its answer, if there is
-    /// one.
+    /// Returns whether the cluster at `given` is this profile's. `met` is its identity, if known.
     fn is_of(&self, given: &Addresses, met: Option<&Seen>) -> bool {
         let nodes = Addresses::parse(&met.map(|met| met.nodes.join(",")).unwrap_or_default());
         if met.is_some_and(|met| met.id.is_some() && met.id == self.cluster_id)
@@ -123,8 +122,8 @@ impl Known {
     }
 }
 
-/// The cluster that a client has reached, and the profile that guards it. It starts again if
-/// another cluster replaces the first one at the bootstrap address.
+/// The cluster that a client has connected to, and the profile that guards it. It is reset if
+/// another cluster appears at the bootstrap address.
 #[derive(Default)]
 struct Reached(Mutex<Option<(Seen, OnceLock<Option<Known>>)>>);
 
@@ -136,8 +135,8 @@ impl Reached {
         }
     }
 
-    /// Applies the guard of the profile that `find` returns, or returns `None` before the cluster has
-    /// answered. The search waits for the first change, because it may have to resolve names.
+    /// Applies the guard of the profile that `find` returns, or returns `None` before the cluster
+    /// has responded. `find` is deferred until the first change, because it may need DNS lookups.
     fn check(
         &self,
         find: impl FnOnce(&Seen) -> Option<Known>,
@@ -149,7 +148,7 @@ impl Reached {
     }
 }
 
-/// The profiles that matter for one call.
+/// The selected profile and the guarded profiles of one invocation.
 pub(crate) struct Choice {
     chosen: Option<(Known, ChosenBy)>,
     /// All profiles that have a guard, the read-only ones first.
@@ -161,7 +160,7 @@ pub(crate) struct Choice {
     local_broker: Option<Arc<LocalBroker>>,
     /// Whether `KAFKA_BOOTSTRAP_SERVERS` is set but empty.
     has_empty_variable: bool,
-    /// The mappings on the command line.
+    /// The `--connect-to` address mappings on the command line.
     connect_to: Option<String>,
 }
 
@@ -210,8 +209,8 @@ impl Choice {
         self.chosen.as_ref().is_some_and(|(profile, _)| addresses::of(&profile.properties).is_some())
     }
 
-    /// Returns the profile whose schema registry belongs to a call with these `brokers`. The ids in
-    /// the records of another cluster would mean other schemas.
+    /// Returns the profile whose schema registry may be used with these `brokers`. Schema ids in
+    /// another cluster's records would refer to other schemas.
     pub(crate) fn for_registry(&self, brokers: Option<&str>) -> Option<ChosenProfile<'_>> {
         let (profile, by) = self.chosen.as_ref()?;
         let is_own_cluster = match (brokers, addresses::of(&profile.properties)) {
@@ -227,7 +226,7 @@ impl Choice {
     pub(crate) fn registry_guard(&self, urls: &[RegistryUrl]) -> serdes::ChangeGuard {
         let given = addresses::of_registry(urls);
         let (chosen, guarded, consent) = (self.chosen.clone(), self.guarded.clone(), Arc::clone(&self.consent));
-        // The comparison waits for the first change, because it may have to resolve names.
+        // Deferred until the first change, because the comparison may need DNS lookups.
         let found = OnceLock::new();
         Arc::new(move || {
             let profile = found.get_or_init(|| match &chosen {
@@ -248,7 +247,7 @@ impl Choice {
         let is_of = |profile: &Known| profile.cluster_id.as_deref() == Some(cluster_id);
         let profile = match &self.chosen {
             Some((profile, _)) if is_of(profile) => Some(profile),
-            // Without the id nothing shows that the service is another cluster's.
+            // Without a cluster id, assume that the service belongs to this profile's cluster.
             Some((profile, by)) if *by == ChosenBy::Flag || profile.cluster_id.is_none() => {
                 self.guarded.iter().find(|other| other.name == profile.name || (other.has_own_id() && is_of(other)))
             }
@@ -269,7 +268,8 @@ impl Choice {
     fn choose_or_local(&self, named: Option<&str>, variable: Option<&str>) -> Result<Profile, String> {
         match &self.local_broker {
             Some(local) if named.is_none() && variable.is_none() && !self.has_address() && !local.is_ruled_out() => {
-                // In both cases the user has tried to name a cluster, which is hardly the local one.
+                // In both cases the user tried to select a cluster, so do not fall back to
+                // localhost.
                 if let Some((asked, ChosenBy::Flag)) = &self.chosen {
                     return Err(asked.lacks_address());
                 }
@@ -310,7 +310,8 @@ impl Choice {
             if own.is_none() && !is_named {
                 return Ok(self.at_other_address(given, None));
             }
-            // A profile without an address is not another profile for this cluster.
+            // A profile without an address does not override other profiles' guards for this
+            // cluster.
             if own.is_none() {
                 let guarded = self.at_other_address(given, Some(profile));
                 return Ok(Profile { name: profile.name.clone(), properties: profile.properties.clone(), ..guarded });
@@ -321,12 +322,13 @@ impl Choice {
         };
         let (name, own) = (&profile.name, own.unwrap_or_default());
         match by {
-            // The address may be a controller's, or a tunnel's, which the cluster never names.
+            // The address may be a controller's, or a tunnel's, which the cluster never advertises.
             ChosenBy::Flag => Ok(Profile { properties: profile.properties.clone(), ..self.at_other_address(given, Some(profile)) }),
             ChosenBy::Variable if named.is_none() && is_named => Err(format!(
                 "KAFKA_PROFILE names '{name}' at {own}, but KAFKA_BOOTSTRAP_SERVERS is {foreign}; unset one of them, or add --profile {name}"
             )),
-            // Without the id nothing shows that the address is another cluster's.
+            // Without a unique cluster id, assume that the address belongs to this profile's
+            // cluster.
             ChosenBy::Variable => Ok(self.at_other_address(given, Some(profile).filter(|profile| !profile.has_own_id()))),
             ChosenBy::Use => Ok(self.at_other_address(given, None)),
         }
@@ -339,7 +341,7 @@ impl Choice {
         }
         // A mapping on the command line may lead to any cluster.
         let is_redirected = self.connect_to.is_some() && self.connect_to.as_ref() != profile.properties.get(CONNECT_TO);
-        // A node that the cluster once named may belong to another cluster by now.
+        // A previously advertised address may belong to another cluster by now.
         let own = addresses::of(&profile.properties)
             .filter(|own| given.is_none_or(|given| Addresses::parse(own).contains_all(&Addresses::parse(given))))
             .filter(|_| !is_redirected)
@@ -380,8 +382,8 @@ impl Choice {
         })
     }
 
-    /// Returns a profile without properties, whose guard stands for all profiles of the cluster at
-    /// `given`. The guard of `also` holds in any case.
+    /// Returns a profile without properties that enforces the guards of all profiles for the
+    /// cluster at `given`. The guard of `also` always applies.
     fn at_other_address(&self, given: Option<&str>, also: Option<&Known>) -> Profile {
         if self.guarded.is_empty() {
             return Profile::default();
@@ -402,7 +404,7 @@ impl Choice {
         let (answer, consent) = (Arc::clone(&reached), Arc::clone(&self.consent));
         let is_unchosen = self.chosen.is_none();
         let guard = ChangeGuard::by_api(move |api| {
-            // A new topic takes nothing away, so a user who works without profiles may create one.
+            // Creating a topic destroys nothing, so allow it when no profile is selected.
             if is_unchosen && api == Api::CreateTopics {
                 return Ok(());
             }

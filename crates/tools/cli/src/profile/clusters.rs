@@ -1,8 +1,7 @@
-//! Remembers which cluster answered at the addresses of a profile, so that the tools recognize it
-//! at its other addresses too.
+//! Caches the identity of each profile's cluster, so that it is recognized at other addresses.
 //!
-//! The file is `clusters.json`, beside the profiles, because earlier releases refuse unknown fields
-//! in those. It is only a cache: without it a cluster is recognized by its addresses.
+//! The file is `clusters.json`, separate from the profiles, because earlier releases reject unknown
+//! fields there. It is only a cache: without it a cluster is recognized by its addresses.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,8 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::store;
 use crate::session::Session;
 
-/// The default id of the images, and the ids in widely copied compose files. Unrelated clusters
-/// have them, so they identify none.
+/// Cluster ids from container images and widely copied compose files, which are not unique.
 pub(super) const COMMON_IDS: [&str; 6] = [
     "5L6g3nShT-eMCtK--X86sw",
     "4L6g3nShT-eMCtK--X86sw",
@@ -23,7 +21,7 @@ pub(super) const COMMON_IDS: [&str; 6] = [
     "abcdefghijklmnopqrstug",
 ];
 
-/// What a cluster has said about itself.
+/// The id and node addresses that a cluster has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Seen {
     pub(super) id: Option<String>,

@@ -1,10 +1,10 @@
-//! Profiles, which are clusters that the user has stored under names with `ottla profile`.
+//! Profiles: named connection settings that the user stores with `ottla profile`.
 //!
 //! Every tool that connects uses the profile that `--profile` or `KAFKA_PROFILE` names, or
 //! otherwise the one that `ottla profile use` has selected (`choice`). Flags and files take
 //! precedence over the profile's properties.
 //!
-//! Invariant: changes that a profile forbids are refused at the place where requests are sent
+//! Invariant: changes that a profile forbids are rejected where requests are sent
 //! ([`ChangeGuard`](ottla_client::ChangeGuard)), whichever tool sends them.
 
 mod addresses;
@@ -19,21 +19,19 @@ use crate::session::Session;
 pub(crate) use choice::{Choice, ChosenBy, ChosenProfile};
 pub use store::{Entry, Profiles};
 
-/// Returns what chooses the profile for the clients of this call. `asked` is the value of
-/// `--profile`.
+/// Returns the profile chooser for this invocation's clients. `asked` is the value of `--profile`.
 pub fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
     Ok(Choice::read(session, asked)?.into_chooser())
 }
 
-/// Returns what chooses the profile for a second cluster of this call. Only the profile that `asked`
-/// names gives properties, because any other was chosen for the first cluster. All guards hold, and
-/// the address does not default to the local broker.
+/// Returns the profile chooser for a second cluster. Only the profile `asked` provides properties,
+/// because any other was chosen for the first cluster. All guards apply, and the address does not
+/// default to the local broker.
 pub fn of_second_cluster(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
     Ok(Choice::read(session, asked)?.into_second_chooser(session.target_connect_to.clone()))
 }
 
-/// Fails if a profile forbids changes to the cluster with this id, and so to a service that works for
-/// it. It may ask the user.
+/// Fails if a profile forbids changes to this cluster, and thus to its services. May prompt.
 pub fn allows_service_change(session: &Session, cluster_id: &str, service: &str) -> anyhow::Result<()> {
     Choice::read(session, session.asked_profile())?.allows_service_change(cluster_id, service).map_err(anyhow::Error::msg)
 }

@@ -1,7 +1,6 @@
 //! The file with the user's profiles.
 //!
-//! Invariant: only its owner may read it, because properties may be secrets. It is always replaced
-//! as a whole.
+//! Invariant: only its owner may read it, as it may hold secrets. It is always replaced whole.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +16,7 @@ use crate::exit::Failure;
 use crate::json_fields::refuse_repeated_fields;
 use crate::session::Session;
 
-/// One named cluster.
+/// One stored profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Entry {
@@ -54,8 +53,7 @@ pub struct Profiles {
     pub profiles: BTreeMap<String, Entry>,
 }
 
-/// Returns the path of the file: in `$KAFKA_CONFIG_DIR`, or in the directory `ottla` in the user's
-/// configuration directory.
+/// Returns the file's path, in `$KAFKA_CONFIG_DIR` or else `ottla` in the user's config directory.
 pub(super) fn path(session: &Session) -> Option<PathBuf> {
     let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty());
     let dir = match variable("KAFKA_CONFIG_DIR") {
@@ -103,8 +101,7 @@ impl Profiles {
         let Some(path) = path(session) else {
             return Err(Failure::new("cannot locate the configuration directory").advise("set HOME or KAFKA_CONFIG_DIR").into());
         };
-        // This follows a link instead of replacing it, because users may keep the file together
-        // with others elsewhere.
+        // Follow a symlink instead of replacing it: users may keep the file with their dotfiles.
         let path = fs::canonicalize(&path).unwrap_or(path);
         replace(&path, self).with_context(|| format!("cannot write {}", path.display()))
     }

@@ -1,5 +1,4 @@
-//! Passes keys to the view on the screen, and draws what surrounds it: the title, a line for trouble,
-//! the status, and the hints or the prompt.
+//! Routes keys to the active view, and draws the title, error line, status, and hints or prompt.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -17,10 +16,10 @@ use super::prompt::Prompt;
 use super::records::Records;
 use super::topics::{self, Topics};
 
-/// Terminals drop or cut a larger text for their clipboard.
+/// The maximum clipboard size in bytes. Terminals drop or truncate more.
 const MOST_COPIED: usize = 64 << 10;
 
-/// What a key asks of the terminal.
+/// The terminal action that results from a key press.
 pub(super) enum Effect {
     None,
     Quit,
@@ -35,7 +34,7 @@ pub(super) struct App {
     topics: Topics,
     groups: Groups,
     is_on_groups: bool,
-    /// Covers the topics or the groups.
+    /// The records view. While open, it hides the topic or group list.
     records: Option<Records>,
     prompt: Option<Prompt>,
     shows_help: bool,
@@ -54,7 +53,7 @@ impl App {
         self.records.as_ref().is_some_and(Records::is_exporting)
     }
 
-    /// Takes what the jobs have reported.
+    /// Applies the pending reports of the background jobs.
     pub(super) fn update(&mut self) {
         self.topics.update();
         self.groups.update();
@@ -143,7 +142,7 @@ impl App {
         Effect::None
     }
 
-    /// Draws a frame, and tells the jobs which rows it has. `lost` says which broker is gone.
+    /// Draws a frame, and tells the jobs which rows are visible. `lost` is a lost-broker notice.
     pub(super) fn draw(&mut self, canvas: &mut Canvas, lost: Option<String>) {
         let whole = canvas.area();
         let (width, height) = (usize::from(whole.width), usize::from(whole.height));
@@ -214,7 +213,7 @@ impl App {
     }
 }
 
-/// Draws the hints that fit. Those for the help and for quitting always do.
+/// Draws the key hints that fit. Help and quit are always shown.
 fn draw_hints(canvas: &mut Canvas, line: Rect, hints: Hints) {
     let mut rest = line;
     for (keys, meaning) in [("q", " quit"), ("?", " help ")] {

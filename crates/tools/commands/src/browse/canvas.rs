@@ -1,7 +1,7 @@
-//! Draws text and tables into a frame, and turns the difference between two frames into codes.
+//! Draws text and tables into a frame, and diffs two frames into terminal escape sequences.
 //!
-//! Invariant: all text passes [`Canvas::put`], which escapes what a terminal would obey and stays
-//! within the frame. The only colours are the terminal's own, and none is a background.
+//! Invariant: all text passes [`Canvas::put`], which escapes control characters and stays within
+//! the frame. The only colours are the terminal's own, and none is a background.
 
 use std::io;
 
@@ -45,7 +45,7 @@ pub(super) fn counted(number: i64, noun: &str) -> String {
     counted_with_commas(number.max(0).unsigned_abs(), noun)
 }
 
-/// Formats records a second, with a fraction only if they are few.
+/// Formats records per second, with decimals only for low rates.
 pub(super) fn rate(per_second: Option<f64>) -> TableCell {
     match per_second {
         None => TableCell::toned(MISSING, Tone::Quiet),
@@ -58,9 +58,9 @@ pub(super) fn rate(per_second: Option<f64>) -> TableCell {
 #[derive(Clone, Copy)]
 pub(super) struct Column {
     heading: &'static str,
-    /// `None` for numbers, which stand to the right and are never cut.
+    /// `None` for numbers, which are right-aligned and never truncated.
     cut: Option<Cut>,
-    /// The width that keeps the column still while its figures arrive and change.
+    /// The minimum width, which keeps the layout stable while values load and change.
     least: usize,
     is_optional: bool,
 }
@@ -82,7 +82,7 @@ impl Column {
 
 /// Returns the index and the width of each column that is shown.
 fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usize, usize)> {
-    /// Optional columns are left out before a text gets narrower than this.
+    /// Optional columns are dropped before a text column gets narrower than this.
     const READABLE: usize = 22;
     let natural = |(at, column): (usize, &Column)| {
         let widest = rows.iter().map(|row| row[at].text.width()).max().unwrap_or(0);
@@ -101,7 +101,7 @@ fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usiz
     shown.into_iter().map(|(at, width)| (at, if columns[at].cut.is_some() { width.min(of_text) } else { width })).collect()
 }
 
-/// One frame.
+/// The cell buffer of one screen frame.
 pub(super) struct Canvas {
     buffer: Buffer,
     has_color: bool,
@@ -128,7 +128,7 @@ impl Canvas {
         Rect { x, width: line.right() - x, ..line }
     }
 
-    /// Does the same as [`Canvas::put`], and ends a text that is too long with an ellipsis.
+    /// Like [`Canvas::put`], but truncates overlong text with an ellipsis.
     pub(super) fn put_cut(&mut self, line: Rect, text: &str, style: Style) -> Rect {
         self.put(line, &cut(&printable(text), line.width.into(), Cut::End), style)
     }
@@ -163,7 +163,7 @@ impl Canvas {
                 let place = Rect { width: rest.width.min(width as u16), ..rest };
                 match columns[at].cut {
                     Some(part) => self.put(place, &cut(text, place.width.into(), part), style),
-                    // A number that is cut would read as another one.
+                    // A truncated number would look like a different one.
                     None if text.width() > usize::from(place.width) => self.put_right(place, "…", style),
                     None => self.put_right(place, text, style),
                 };
@@ -179,12 +179,13 @@ impl Canvas {
         Rect { x: area.x + before, width: area.width - before, ..area }
     }
 
-    /// Writes a sentence where an empty table has its rows.
+    /// Writes a placeholder message in an empty table.
     pub(super) fn remark(&mut self, area: Rect, text: &str) {
         self.put_cut(line(area, 2), text, QUIET);
     }
 
-    /// Returns the codes that turn the frame before into this one. Without one they clear the screen.
+    /// Returns the escape sequences that turn `before` into this frame, or redraw all if it is
+    /// `None`.
     pub(super) fn codes(&self, before: Option<&Canvas>) -> io::Result<Vec<u8>> {
         let mut codes = Vec::new();
         let mut shown = match before.filter(|before| before.area() == self.area()) {

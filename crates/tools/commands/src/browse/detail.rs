@@ -1,4 +1,4 @@
-//! Shows one record: its place and time, its headers, its key and its value.
+//! Shows one record: its partition, offset, timestamp, headers, key and value.
 
 use std::fmt::Write;
 
@@ -17,9 +17,9 @@ use super::keys::Step;
 use super::reading::pages;
 use super::reading::row::{Part, Row};
 
-/// A larger key or value is shown as it is written. Indented JSON can be many times as large.
+/// Larger keys and values are not pretty-printed, because indenting can multiply their size.
 const MOST_FORMATTED: usize = 1 << 20;
-/// The most bytes on one row. Only characters without a width get there.
+/// The maximum number of bytes in one row. Only zero-width characters can reach it.
 const ROW_BYTES: usize = 4096;
 
 pub(super) fn style_of(kind: Kind) -> Style {
@@ -61,7 +61,7 @@ fn row_starts(text: &str, width: usize) -> Vec<usize> {
         let needed = match character {
             ' '..='~' => 1,
             '\n' => 0,
-            // It makes the symbol before it wide.
+            // The emoji variation selector makes the preceding symbol double-width.
             '\u{fe0f}' => 1,
             _ if inert::is_obeyed(character) => inert::escaped(character.encode_utf8(&mut [0; 4]), &[]).len(),
             _ => character.width().unwrap_or(0),
@@ -143,14 +143,14 @@ impl Body {
 
 pub(super) struct Detail {
     pub(super) row: Row,
-    /// Reads what the row lacks.
+    /// Fetches the full record if the row is truncated.
     pub(super) job: Option<Job<Option<Row>>>,
     is_deleted: bool,
     is_hex: bool,
     /// The bodies, and the width for which they are wrapped.
     laid_out: Option<(usize, Vec<Body>)>,
     top: usize,
-    /// The number of rows on the screen and in all, in the last frame.
+    /// The number of visible rows in the last frame; `rows` is the total.
     height: usize,
     rows: usize,
 }
@@ -168,7 +168,7 @@ impl Detail {
         (self.is_hex, self.laid_out, self.top) = (!self.is_hex, None, 0);
     }
 
-    /// Reads the whole record if the row has only its beginning.
+    /// Fetches the whole record if the row is truncated.
     pub(super) fn complete(&mut self, context: &Context, topic: &str) {
         if let Some(whole) = self.job.as_mut().and_then(Job::take) {
             (self.job, self.laid_out, self.is_deleted) = (None, None, whole.is_none());

@@ -47,12 +47,11 @@ const MEMBERS: [Column; 5] = [
 
 /// The width of the bar for the partition with the largest lag.
 const BAR: usize = 8;
-/// A group's figures are forgotten after it has been off the screen for this long.
+/// A group's statistics are forgotten after it has been off the screen for this long.
 const FORGET_AFTER_MS: i64 = 60_000;
 
 struct Group(GroupStatus);
 
-/// The group that the user has opened.
 struct Opened {
     name: String,
     shows_members: bool,
@@ -93,8 +92,8 @@ impl Groups {
         }
     }
 
-    /// Tells the job what the last frame has shown. The list goes on behind an opened group, so that
-    /// its charts have no gaps.
+    /// Tells the job which groups are visible. The list keeps refreshing behind an opened group, so
+    /// that its charts have no gaps.
     pub(super) fn request(&mut self, is_shown: bool) {
         let mut names = if is_shown { self.catalog.needed(self.is_by_lag) } else { Vec::new() };
         if let Some(opened) = self.opened.as_ref().filter(|opened| !names.contains(&opened.name)) {

@@ -1,7 +1,7 @@
 //! Runs all work that waits for the network or reads records, each job on a thread of its own.
 //!
-//! Invariant: the screen only takes what a job has already reported, so no key waits for a job.
-//! Dropping a job cancels it, and discards what it has not delivered.
+//! Invariant: the UI only reads what a job has already reported, so key handling never blocks.
+//! Dropping a job cancels it, and discards its undelivered reports.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,16 +13,15 @@ use ottla_serdes::internal::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 
-/// The pause between two looks at figures that change, and before another attempt after an error.
+/// The refresh interval, which is also the retry delay after an error.
 pub(super) const TICK: Duration = Duration::from_secs(2);
 
-/// The time after which a call without an answer is reported, and what the report says.
+/// How long a call may take before it is reported as slow.
 const PATIENCE: Duration = Duration::from_secs(3);
 const LATE: &str = "no answer for 3 s; still trying";
 
 type Work = Pin<Box<dyn Future<Output = ()>>>;
 
-/// What all jobs share.
 #[derive(Clone)]
 pub(super) struct Context {
     pub(super) admin: Admin,
@@ -58,7 +57,7 @@ impl Context {
     }
 }
 
-/// The screen's end of a job.
+/// The UI's handle to a background job.
 pub(super) struct Job<T> {
     reports: mpsc::Receiver<Result<T, String>>,
     _cancel: oneshot::Sender<()>,
@@ -75,7 +74,7 @@ impl<T> Job<T> {
                     self.trouble = None;
                     return Some(report);
                 }
-                // An earlier attempt has told more.
+                // Keep the more specific error of an earlier attempt.
                 Err(trouble) if trouble == LATE && self.trouble.is_some() => {}
                 Err(trouble) => self.trouble = Some(trouble),
             }
@@ -83,7 +82,7 @@ impl<T> Job<T> {
     }
 }
 
-/// The job's own end.
+/// The sender with which a job reports results and errors to the UI.
 pub(super) struct Reporter<T> {
     sender: mpsc::Sender<Result<T, String>>,
     news: Arc<Notify>,
@@ -109,8 +108,7 @@ impl<T> Reporter<T> {
         tokio::time::sleep(TICK).await;
     }
 
-    /// Awaits a call, and reports if it is late. Figures that stand still would else look current
-    /// until the call's time is over.
+    /// Awaits a call, and reports if it is slow, so that stale values do not look current.
     pub(super) async fn await_answer<A>(&self, call: impl Future<Output = A>) -> A {
         let mut call = Box::pin(call);
         if let Ok(answer) = tokio::time::timeout(PATIENCE, &mut call).await {
@@ -121,13 +119,13 @@ impl<T> Reporter<T> {
     }
 
     fn send(&self, report: Result<T, String>) {
-        // The job has been cancelled if nobody listens, and ends at its next wait.
+        // A closed channel means that the job was cancelled; it ends at its next await.
         let _ = self.sender.send(report);
         self.news.notify_one();
     }
 }
 
-/// The names whose figures a list needs, or `None` while the list is hidden.
+/// The names whose statistics a list needs, or `None` while the list is hidden.
 pub(super) type Wanted = Option<Vec<String>>;
 
 /// Tells a list's job what the list needs. The job only wakes up if that has changed.
@@ -137,9 +135,9 @@ pub(super) fn want(sender: &watch::Sender<Wanted>, wanted: Wanted) {
     }
 }
 
-/// Waits until the list needs other names or `pause` is over, and for as long as the list is hidden.
+/// Waits until the list needs other names or `pause` elapses. Blocks while the list is hidden.
 pub(super) async fn next_wanted(wanted: &mut watch::Receiver<Wanted>, pause: Duration) -> Vec<String> {
-    /// Keeps a key that is held down from sending requests for each row that passes.
+    /// Debounces scrolling, so that a held key does not send requests for every row.
     const SETTLE: Duration = Duration::from_millis(30);
     if !pause.is_zero() && tokio::time::timeout(pause, wanted.changed()).await.is_ok() {
         tokio::time::sleep(SETTLE).await;

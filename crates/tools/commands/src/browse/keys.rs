@@ -1,4 +1,4 @@
-//! The meaning of keys, what a view asks for in return, and the text of the help.
+//! Key bindings, the actions that views return, and the help text.
 
 use bytes::Bytes;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
@@ -85,9 +85,9 @@ impl Question {
 pub(super) enum Request {
     Nothing,
     Leave,
-    /// Shows a sentence until the next key.
+    /// Shows a message until the next key.
     Say(&'static str),
-    /// Asks a question, with the text that the input begins with.
+    /// Opens a prompt with this initial input.
     Ask(Question, String),
     /// Shows the records of a topic, perhaps from an offset of a partition.
     Records(String, Option<(i32, i64)>),

@@ -11,7 +11,7 @@ use super::keys::Step;
 pub(super) struct Selection {
     pub(super) at: usize,
     pub(super) top: usize,
-    /// The number of rows that the last frame had room for.
+    /// The number of rows that fit in the last frame.
     pub(super) height: usize,
 }
 
@@ -38,7 +38,7 @@ impl Selection {
         self.top..len.min(self.top + height)
     }
 
-    /// Returns the place of the selected row among the visible ones.
+    /// Returns the index of the selected row among the visible ones.
     pub(super) fn on_screen(&self) -> usize {
         self.at.saturating_sub(self.top)
     }
@@ -54,7 +54,7 @@ pub(super) struct Catalog {
     pub(super) selection: Selection,
 }
 
-/// Returns a name's weight. The heaviest come first, and equals keep their order.
+/// Returns a name's sort key. The sort is descending and stable.
 pub(super) type Weigh<'a> = &'a dyn Fn(&str) -> Option<i64>;
 
 impl Catalog {
@@ -95,8 +95,7 @@ impl Catalog {
         self.selection.visible(self.shown.len(), height).filter_map(|row| self.name(row)).map(str::to_owned).collect()
     }
 
-    /// Returns the names whose figures are needed: the visible ones, or for sorting all that pass
-    /// the filter.
+    /// Returns the names whose statistics are needed: the visible ones, or all matches if sorting.
     pub(super) fn needed(&mut self, is_sorted: bool) -> Vec<String> {
         if !is_sorted {
             return self.visible(self.selection.height);

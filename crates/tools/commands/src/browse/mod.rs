@@ -1,10 +1,10 @@
-//! `ottla browse` shows topics, records and groups on the whole terminal, and is run by keys.
+//! `ottla browse` is a full-screen terminal UI for topics, records and groups.
 //!
 //! `app` passes keys to the views `topics`, `records` (with `window` and `detail`) and `groups`,
 //! which draw on a `canvas`. What they show comes from the jobs in `reading`, which `job` runs on
 //! other threads. A frame is only drawn after a key or a job's report.
 //!
-//! Invariant: the only client is an admin client that sends requests which read. So the browser
+//! Invariant: the only client is an admin client that sends read-only requests. So the browser
 //! cannot join a group, commit an offset or create a topic.
 
 mod app;
@@ -46,7 +46,7 @@ use job::Context;
 /// How long a call may take before the screen reports it, unless `--timeout` says otherwise.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// The general flags that mean nothing on a screen.
+/// The general flags that do not apply to a full-screen UI.
 const REFUSED: [&str; 2] = ["output", "yes"];
 
 pub(super) fn command() -> Command {
@@ -75,7 +75,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     session.limit_waits(options.wait_limit()?);
     let config = connect::admin_config(session, &options, None)?.with_call_timeout(session.wait_limit().unwrap_or(ANSWER_WITHIN));
     let registry = match schema_registry::find(session, &options, &BTreeMap::new()) {
-        // Topics without schemas must stay readable with these properties.
+        // Invalid registry properties must not prevent browsing topics without schemas.
         Err(error) if !schema_registry::FLAGS.iter().any(|flag| options.has(flag)) => {
             session.warn(format_args!("records are not decoded, because the schema registry cannot be used: {}", one_line(&error)));
             None
@@ -92,12 +92,12 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let runtime = runtime()?;
     let registry = registry.or_else(|| runtime.block_on(ottla_cli::local_registry::find(session, &options)));
     let result = runtime.block_on(browse(session, &config, registry, isolation, topic));
-    // A cancelled job may still be on its way to its next wait, where it needs the runtime's timers.
+    // A cancelled job may run until its next await, where it needs the runtime's timers.
     std::mem::forget(runtime);
     result
 }
 
-/// Returns the topic that the arguments name.
+/// Validates the arguments, and returns the topic to open, if any.
 fn check(session: &mut Session, options: &Options) -> anyhow::Result<Option<String>> {
     for notice in options.notices() {
         session.warn(notice);
@@ -122,7 +122,7 @@ async fn browse(
     isolation: IsolationLevel,
     topic: Option<String>,
 ) -> anyhow::Result<Exit> {
-    // A wrong address, login or name is an error like that of any tool, before the screen opens.
+    // Report a wrong address, credentials or topic name normally, before the screen opens.
     let admin = connect::reach::<Admin>(session, config).await?;
     if let Some(topic) = &topic {
         require(&admin, topic).await?;
@@ -131,7 +131,7 @@ async fn browse(
     let news = Arc::default();
     let context = Context { admin, registry, isolation, runtime: tokio::runtime::Handle::current(), news: Arc::clone(&news) };
     let mut app = App::new(context, config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned), topic);
-    // The canvas leaves the colours out, by the rules of all tools.
+    // The canvas decides whether to use color, by the same rules as all tools.
     crossterm::style::force_color_output(true);
     let mut signals = Signals::listen()?;
     let mut screen = Screen::open()?;
@@ -170,7 +170,7 @@ async fn browse(
     Ok(exit)
 }
 
-/// Returns an error if a topic does not exist. The screen reports all other trouble with it.
+/// Returns an error if a topic does not exist. Other errors are shown in the UI.
 async fn require(admin: &Admin, topic: &str) -> Result<(), Failure> {
     match admin.cluster().topic(topic, AutoCreate::Never).await {
         Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::InvalidTopicException) => {

@@ -9,7 +9,7 @@ use unicode_width::UnicodeWidthStr;
 use super::canvas::{Canvas, SELECTED, STRONG};
 use super::keys::Question;
 
-/// The most bytes of an input. More is a paste by mistake.
+/// The maximum input size in bytes. Anything longer is an accidental paste.
 const LONGEST: usize = 4096;
 
 pub(super) struct Prompt {
@@ -17,7 +17,7 @@ pub(super) struct Prompt {
     pub(super) text: String,
     /// The position of the cursor in bytes.
     at: usize,
-    /// Why the last answer was refused.
+    /// Why the last input was rejected.
     pub(super) mistake: Option<String>,
 }
 
@@ -36,7 +36,7 @@ impl Prompt {
         self.at += text.len();
     }
 
-    /// Returns whether the key is one that edits.
+    /// Applies an editing key. Returns false for any other key.
     pub(super) fn edit(&mut self, key: KeyEvent) -> bool {
         let (before, after) = self.text.split_at(self.at);
         let left = self.at - before.chars().next_back().map_or(0, char::len_utf8);

@@ -62,7 +62,7 @@ impl Records {
         self.export.is_some()
     }
 
-    /// Takes what the jobs have reported. Returns how an export has ended.
+    /// Applies the jobs' pending reports. Returns the result message of a finished export.
     pub(super) fn update(&mut self, context: &Context) -> Option<TableCell> {
         self.window.update(context);
         if self.is_opened {
@@ -145,7 +145,7 @@ impl Records {
         }
     }
 
-    /// Acts on what the user has typed. An error says what is wrong with it, and changes nothing.
+    /// Applies the input of a prompt. Invalid input returns an error and changes nothing.
     pub(super) fn answer(&mut self, context: &Context, question: Question, typed: &str) -> Result<Request, String> {
         let text = typed.trim();
         let origin = match question {
@@ -327,7 +327,7 @@ fn one_line(part: Option<&Part>, absent: &str) -> TableCell {
     cell
 }
 
-/// Formats a time. On a narrow screen one of today has no date, and another one no milliseconds.
+/// Formats a time. A narrow screen omits the date for today, and otherwise the milliseconds.
 fn time_text(ms: i64, now: &str, is_wide: bool) -> String {
     let text = TimeFormat::Utc.text(ms);
     match text.trim_end_matches('Z').split_once('T') {

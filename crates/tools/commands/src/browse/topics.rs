@@ -26,7 +26,7 @@ const COLUMNS: [Column; 6] = [
 
 type Weight = fn(&Figures) -> Option<i64>;
 
-/// The orders that `s` goes through.
+/// The sort orders that `s` cycles through.
 const ORDERS: [(&str, Weight); 4] = [
     ("name", |_| None),
     ("records", |figures| figures.records),
@@ -63,7 +63,7 @@ impl Topics {
         }
     }
 
-    /// Tells the job what the last frame has shown.
+    /// Tells the job which topics are visible.
     pub(super) fn request(&mut self, is_shown: bool) {
         want(&self.wanted, is_shown.then(|| self.catalog.needed(self.order > 0)));
     }

@@ -16,11 +16,11 @@ use super::reading::source::{Offsets, Scope};
 
 const MOST_ROWS: usize = 2000;
 
-/// One end of the rows.
+/// The older or newer boundary of the loaded rows.
 #[derive(Default)]
 struct End {
     edge: Offsets,
-    /// The number of offsets beyond the edge, or `None` if that is not known.
+    /// The number of offsets beyond this boundary, if known.
     left: Option<i64>,
 }
 
@@ -51,7 +51,7 @@ pub(super) struct Window {
     pub(super) per_second: Option<f64>,
     /// Says which records cannot be read or decoded.
     omission: Option<String>,
-    /// What may explain why a condition has found nothing.
+    /// Hints on why a search condition matched nothing.
     pub(super) remarks: Vec<String>,
 }
 
@@ -89,7 +89,7 @@ impl Window {
         self.rows.get(self.selection.at)
     }
 
-    /// Returns the offset of a jump that has selected another record, until the user moves.
+    /// Returns the requested offset if a jump landed on another record, until the user moves.
     pub(super) fn missed(&self) -> Option<i64> {
         self.sought.filter(|sought| self.is_centred && self.selected().is_some_and(|row| row.offset != *sought))
     }
@@ -107,7 +107,7 @@ impl Window {
         !self.newer.has_more() && !self.older.has_more()
     }
 
-    /// Returns the number of offsets between the edges.
+    /// Returns the number of offsets that the window covers.
     pub(super) fn scanned(&self) -> i64 {
         self.newer.edge.iter().map(|(partition, edge)| edge - self.older.edge.get(partition).unwrap_or(edge)).sum()
     }
@@ -130,7 +130,7 @@ impl Window {
         self.is_centred = false;
         let before = self.selection.at;
         self.selection.step(step, self.rows.len());
-        // A step against an end asks for more.
+        // Moving past the first or last row loads more.
         if self.selection.at == before {
             self.is_stopped = false;
             if matches!(step, Step::Rows(..0) | Step::HalfPages(..0)) {
@@ -171,7 +171,7 @@ impl Window {
         }
     }
 
-    /// Returns whether the topic was deleted and created again, so that the edges mean nothing.
+    /// Returns whether the topic was recreated, which invalidates the window's offsets.
     fn is_outdated_by(&self, topic_id: Uuid) -> bool {
         self.extent.is_some_and(|extent| extent.topic_id != topic_id)
     }
@@ -221,7 +221,7 @@ impl Window {
         {
             self.older.edge.insert(row.partition, row.offset + 1);
             self.older.left = None;
-            // A page that is being read would no longer continue the rows.
+            // An in-flight page would no longer be contiguous with the rows.
             self.paging.take_if(|(direction, _)| *direction == Direction::Older);
         }
     }

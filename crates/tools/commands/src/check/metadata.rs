@@ -1,5 +1,4 @@
-//! Checks the files that only the metadata log has, the contents of its records, and whether the
-//! other logs match the metadata.
+//! Checks the metadata log's own files and records, and whether the other logs match the metadata.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -73,7 +72,7 @@ fn may_lack_offsets(image: &MetadataImage, log: &CheckedLog) -> bool {
 struct Metadata<'a> {
     findings: &'a mut Vec<Finding>,
     loader: MetadataLoader,
-    /// Whether all records were read. Only then does an entry that is not in the image not exist.
+    /// Whether all records were read. Otherwise the image may lack entries that exist.
     is_whole: bool,
     /// The offset after the newest snapshot.
     loaded_to: i64,
@@ -104,7 +103,7 @@ impl Metadata<'_> {
                 Err(error) => self.found(path, None, error.to_string()),
             }
         }
-        // The snapshot at offset 0 holds no state, only what a new cluster would begin with.
+        // The snapshot at offset 0 holds only bootstrap records, not state.
         if let Some((id, records)) = newest.filter(|(id, _)| id.end_offset > 0) {
             self.loaded_to = id.end_offset;
             let provenance = Provenance { offset: id.end_offset - 1, epoch: id.epoch, timestamp_ms: 0 };

@@ -1,13 +1,13 @@
-//! `ottla check DIR…` reads whole data directories, ours or Apache Kafka's, and reports what is
-//! wrong in them.
+//! `ottla check DIR…` checks data directories, ottla's or Apache Kafka's, for corruption.
 //!
 //! [`ottla_log::storage::check`] checks the logs. [`metadata`] checks the metadata log's own files
 //! (snapshots, records, quorum-state), and whether the other logs belong to partitions that exist.
 //! If the directories are those of several nodes, [`replicas`] compares what each has of a
 //! partition. Each finding is one line: the file, the byte, what is wrong, what recovery would do
-//! and what data that would lose. The exit code is 1 if something is wrong. With `--repair` the tool
-//! does what recovery would do, and then checks again. With `--restore` it puts committed records that
-//! a follower has cut back into their log. With `--accept-loss` it takes the damage out of one log.
+//! and what data that would lose. The exit code is 1 if something is wrong. With `--repair` the
+//! tool does what recovery would do, and then checks again. With `--restore` it restores committed
+//! records that a follower truncated. With `--accept-loss` it removes the corrupt data from one
+//! log.
 //!
 //! A broker may be using a directory during the check. In that case the tool checks twice and
 //! reports only what it finds both times. Replicas are compared only if all nodes are stopped.
@@ -15,8 +15,7 @@
 //! With `--config`, [`start`] says instead whether a node can change from Apache Kafka to ottla.
 //! With `--remote`, [`remote`] checks the bucket of tiered storage.
 //!
-//! Invariant: without one of those three options the tool changes nothing, creates no file and keeps
-//! no lock.
+//! Invariant: only `--repair`, `--restore` and `--accept-loss` write files or keep a lock.
 
 mod metadata;
 mod nodes;
@@ -82,7 +81,6 @@ pub(super) fn command() -> Command {
     )
 }
 
-/// Runs `ottla check DIR…`.
 pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option<CheckStart>) -> anyhow::Result<Exit> {
     let options = Options::parse_among(super::other_tools, command(), &args::utf8(words.to_vec())?, false)?;
     session.choose(&options);
@@ -148,8 +146,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
         report = look(session, &nodes)?;
     }
     if is_in_use && !report.findings.is_empty() {
-        // The broker has finished by now what it was writing during the first check. A real fault
-        // is still there.
+        // Check again: in-progress writes have finished by now, while real corruption remains.
         let (again, mut twice) = (look(session, &nodes)?.findings, Vec::new());
         for finding in report.findings {
             if again.contains(&finding) && !twice.contains(&finding) {
@@ -217,8 +214,7 @@ enum Lock {
 
 fn lock(directory: &Path) -> anyhow::Result<Lock> {
     let path = directory.join(".lock");
-    // This opens the file but never creates it, so that a directory that no broker has used does
-    // not change.
+    // Never create the lock file, so that an unused directory stays unchanged.
     let Ok(file) = OpenOptions::new().read(true).write(true).open(&path) else { return Ok(Lock::None) };
     Ok(if fs::try_lock(&file, &path)? { Lock::Held { _file: file } } else { Lock::Taken })
 }
@@ -278,7 +274,7 @@ fn size_of_segments(directories: &[PathBuf]) -> u64 {
     total
 }
 
-/// Returns a progress bar over a number of bytes. It is hidden if nobody can see it.
+/// Returns a progress bar for a byte count, hidden unless a user can see it.
 fn bar_over(session: &Session, total: impl FnOnce() -> u64) -> ProgressBar {
     if session.quiet() || !session.terminals.stderr {
         return ProgressBar::hidden();

@@ -10,7 +10,7 @@ use ottla_log::storage::meta_properties::{META_PROPERTIES, MetaProperties};
 
 /// The directories of one node.
 pub(super) struct Node {
-    /// None if no `meta.properties` says it.
+    /// `None` if no `meta.properties` has a node id.
     pub(super) id: Option<i32>,
     pub(super) directories: Vec<PathBuf>,
 }
@@ -44,8 +44,7 @@ pub(super) fn tell_apart(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>> {
     Ok(nodes)
 }
 
-/// Returns the directories of the nodes in a directory of `ottla serve --nodes`. Any other directory
-/// is returned itself.
+/// Expands a directory of `ottla serve --nodes` to its nodes' directories. Others are unchanged.
 fn log_dirs_in(directory: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let is_formatted = |directory: &PathBuf| fs::exists(&directory.join(META_PROPERTIES));
     let mut found = Vec::new();

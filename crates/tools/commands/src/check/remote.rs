@@ -21,9 +21,8 @@ use tokio::sync::Semaphore;
 
 const CONCURRENT_SEGMENTS: usize = 8;
 
-/// What the check has found in one partition.
 struct Checked<'a> {
-    /// There is at least one.
+    /// The partition's segments in the bucket. Never empty.
     listed: &'a [ListedSegment],
     history: Option<History>,
     findings: Vec<String>,
@@ -54,7 +53,7 @@ async fn check(session: &mut Session, remote: &Remote, topic: Option<&str>) -> a
     Ok(if partitions.iter().all(|checked| checked.findings.is_empty()) { Exit::SUCCESS } else { Exit::FAILURE })
 }
 
-/// Fails if the store does not answer, because that says nothing about the objects.
+/// Checks a partition's segments. An unresponsive store is an error, not a finding.
 async fn check_partition<'a>(storage: &RemoteStorage, listed: &'a [ListedSegment], bar: &ProgressBar) -> Result<Checked<'a>, RemoteError> {
     let mut checked = Checked { listed, history: None, findings: Vec::new(), notes: Vec::new() };
     let (turns, mut tasks) = (Arc::new(Semaphore::new(CONCURRENT_SEGMENTS)), Vec::new());
@@ -98,7 +97,7 @@ async fn check_segment(
     turns: Arc<Semaphore>,
 ) -> (Option<SegmentMetadata>, Result<(), RemoteError>) {
     let _turn = turns.acquire().await;
-    // The boxes keep the tasks small that wait for their turn.
+    // Boxing keeps tasks small while they wait for a permit.
     match Box::pin(storage.describe(&listed)).await {
         Ok(segment) => {
             let result = Box::pin(storage.verify(&segment)).await;

@@ -9,7 +9,6 @@ use ottla_log::storage::partition_metadata;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
-/// The result of comparing nodes.
 pub(super) struct Comparison {
     pub(super) nodes: Vec<i32>,
     /// The number of partitions that are on more than one node.
@@ -28,7 +27,7 @@ pub(super) fn compare(nodes: &[(Option<i32>, Vec<CheckedLog>)]) -> Result<Compar
         comparison.nodes.push(node_id);
         for log in logs {
             let replicas = namesakes.entry(&log.topic_partition).or_default();
-            // A second log of the partition on this node is a finding of the node's own check.
+            // The per-node check already reports a duplicate log of the partition.
             if replicas.iter().all(|(_, replica)| replica.node_id != node_id) {
                 replicas.push((partition_metadata::read(&log.dir).ok().flatten(), Replica { node_id, log }));
             }

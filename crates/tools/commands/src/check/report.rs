@@ -1,4 +1,4 @@
-//! What a check has found, and how it is printed.
+//! The findings of `ottla check`, as text and JSON.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::replicas::Comparison;
 
-/// The number of notes that are printed as text.
+/// The maximum number of notes in text output.
 const NOTES: usize = 10;
 
 /// The result of one check of the directories.
@@ -40,12 +40,12 @@ impl Report {
         self.findings.is_empty() && self.faults().next().is_none()
     }
 
-    /// Returns the differences between nodes that are findings.
+    /// Returns the differences between replicas that count as errors.
     fn faults(&self) -> impl Iterator<Item = &Difference> {
         self.comparison.iter().flat_map(|comparison| &comparison.differences).filter(|difference| difference.is_fault)
     }
 
-    /// Returns the differences between nodes that they settle by themselves.
+    /// Returns the differences between replicas that replication resolves by itself.
     fn notes(&self) -> impl Iterator<Item = &Difference> {
         self.comparison.iter().flat_map(|comparison| &comparison.differences).filter(|difference| !difference.is_fault)
     }
@@ -87,7 +87,7 @@ fn finding_json(finding: &Finding) -> Value {
     json!({"file": finding.path, "position": finding.position, "problem": finding.problem, "repair": repair, "lost": lost})
 }
 
-/// Returns a difference between replicas as a finding: recovery does not know the other nodes.
+/// Converts a replica difference to a finding. Recovery cannot fix it, as it sees only one node.
 fn finding_of(difference: &Difference) -> Finding {
     let Difference { path, position, problem, .. } = difference.clone();
     Finding { path, position, problem, repair: Repair::None }
@@ -162,7 +162,7 @@ pub(super) fn print(session: &mut Session, report: &Report, first: Option<&[Find
     Ok(())
 }
 
-/// Returns how far the nodes agree if nothing is wrong, as the end of a line.
+/// Returns the summary line's suffix on replica consistency, for a check without findings.
 fn agreement(report: &Report) -> String {
     let Some(Comparison { nodes, partitions, .. }) = &report.comparison else { return String::new() };
     let notes = if report.notes().next().is_some() { " but for the notes" } else { "" };

@@ -1,7 +1,7 @@
-//! `ottla check --config FILE` says whether a node can change from Apache Kafka to ottla.
+//! `ottla check --config FILE` checks whether a node can migrate from Apache Kafka to ottla.
 //!
-//! The node's crate does the checks, because they are those of its start. The tools do not depend on
-//! that crate, so the executable passes the function in.
+//! These are the node's own startup checks. The tools do not depend on the node crate, so the
+//! executable passes the function in.
 
 use std::io::Write;
 

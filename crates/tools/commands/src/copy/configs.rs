@@ -56,14 +56,14 @@ pub(super) fn of_new_topic(source: &Description, given: &Configs, defaults: &Con
     (set, left_out)
 }
 
-/// Returns the configs that a topic needs during the copy, so that it takes the records' times.
+/// Returns the temporary configs that the target needs to accept the source's timestamps.
 pub(super) fn for_times(target: &Configs, source: &Description, now_ms: i64) -> Configs {
     let mut needed = Configs::new();
     if value(target, TIMESTAMP_TYPE) == Some("LogAppendTime") {
         needed.insert(TIMESTAMP_TYPE.to_owned(), "CreateTime".to_owned());
     }
-    // Only the first record's time is known, and a later record may be older. The limit for the
-    // future is an hour by default, and most copies need no right to change it.
+    // Only the first record's timestamp is known, and a later one may be older. Future timestamps
+    // may be an hour ahead by default, so most copies need no permission to change that limit.
     let ahead = source.newest_ms.map_or(0, |newest| newest.saturating_sub(now_ms));
     for (side, least) in [("before", i64::MAX), ("difference", i64::MAX), ("after", ahead)] {
         let name = format!("message.timestamp.{side}.max.ms");
@@ -74,7 +74,6 @@ pub(super) fn for_times(target: &Configs, source: &Description, now_ms: i64) -> 
     needed
 }
 
-/// Returns the size of the largest batch that a topic takes.
 pub(super) fn max_batch_bytes(target: &Configs) -> usize {
     let limits = ["max.message.bytes", "segment.bytes"].into_iter().filter_map(|name| number(value(target, name))?.try_into().ok());
     limits.min().unwrap_or(1 << 20)

@@ -1,7 +1,7 @@
 //! Reads the offsets that groups have in the source, and commits their translations in the target.
 //!
-//! Invariant: an offset in the target is replaced only if this copy has committed it, or if the user
-//! has asked for that. The broker itself refuses a group that has members.
+//! Invariant: an offset in the target is replaced only if this copy has committed it, or if the
+//! user has asked for that. The broker itself rejects a group that has members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use ottla_client::internal::offsets_of_groups;
 use ottla_record_tools::relay::{GroupOffset, GroupOffsets, Notes, Topic, TopicSink};
 use ottla_wire::internal::Collect;
 
-/// Why groups get no offsets, by group.
+/// The groups whose offsets are not copied, each with the reason.
 pub(super) type Skipped = BTreeMap<String, String>;
 
 /// Returns by topic the offsets that these groups have, without the groups that have none.
@@ -39,24 +39,24 @@ impl SourceGroups {
         SourceGroups { topics: topics.iter().cloned().collect_set(), read: None }
     }
 
-    /// Takes out a topic's offsets of the named groups, or of all groups if none is named.
+    /// Removes and returns a topic's offsets for the named groups, or for all if none is named.
     pub(super) async fn take(&mut self, topic: &Topic, named: &[&str]) -> anyhow::Result<GroupOffsets> {
         if self.read.is_none() {
             self.read = Some(self.read_all(&topic.admin, named).await?);
         }
         let mut found = self.read.as_mut().and_then(|read| read.remove(&topic.name)).unwrap_or_default();
-        // The topic may have got more partitions since it was described.
+        // The topic may have gained partitions since it was described.
         found.values_mut().for_each(|offsets| offsets.retain(|partition, _| *partition < topic.partitions));
         Ok(found)
     }
 
     async fn read_all(&self, admin: &Admin, named: &[&str]) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
-        let advised = |text: String| Failure::new(text).advise("--no-groups goes without offsets");
+        let advised = |text: String| Failure::new(text).advise("add --no-groups to copy without offsets");
         let mut groups: Vec<String> = named.iter().map(ToString::to_string).collect();
         if groups.is_empty() {
             let listed = admin.list_groups(&ListGroupsFilter::default()).await?;
             if let Some((broker, error)) = listed.errors.first() {
-                return Err(advised(format!("broker {broker} does not list its groups: {error}")).into());
+                return Err(advised(format!("cannot list the groups of broker {broker}: {error}")).into());
             }
             groups.extend(listed.groups.into_iter().filter(|group| group.type_ != Some(GroupType::Share)).map(|group| group.group_id));
         }
@@ -72,7 +72,7 @@ pub(super) async fn active(admin: &Admin, groups: &[String]) -> Skipped {
     active.map(|group| (group.group_id, format!("it is active in the target; {}", stop_members(group.members.len())))).collect_map()
 }
 
-/// Returns the groups that must not get their offsets for the topic `name`.
+/// Returns the groups whose offsets for topic `name` must not be copied.
 pub(super) async fn skipped(admin: &Admin, name: &str, groups: &GroupOffsets, notes: &Notes, overwrites: bool) -> anyhow::Result<Skipped> {
     let names: Vec<String> = groups.keys().cloned().collect();
     let mut skipped = active(admin, &names).await;
@@ -88,8 +88,8 @@ pub(super) async fn skipped(admin: &Admin, name: &str, groups: &GroupOffsets, no
     Ok(skipped)
 }
 
-/// Translates the offsets and commits them. Returns the groups that were skipped, and those that the
-/// broker has refused; neither stay in `groups`.
+/// Translates and commits the offsets. Returns the skipped groups and those that the broker
+/// rejected, and removes both from `groups`.
 pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, overwrites: bool) -> anyhow::Result<(Skipped, Skipped)> {
     let (topic, mut refused) = (&sink.topic, Skipped::new());
     if groups.is_empty() {
@@ -99,7 +99,7 @@ pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, over
     let skipped = skipped(&topic.admin, &topic.name, groups, sink.journal.notes(), overwrites).await?;
     groups.retain(|group, _| !skipped.contains_key(group));
     sink.journal.translate(groups)?;
-    // After a crash the target may have the old offset or the new one, so the notes have both.
+    // After a crash the target may have the old offset or the new one, so the journal has both.
     let (mut before, mut after) = (sink.journal.notes().clone(), sink.journal.notes().clone());
     for (group, offsets) in &*groups {
         for (partition, new) in offsets {

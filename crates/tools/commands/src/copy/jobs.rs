@@ -1,4 +1,4 @@
-//! Shows the plans of all topics of a copy, asks once, and copies one topic after the other.
+//! Shows the plans for all topics of a copy, confirms once, and copies the topics sequentially.
 
 use std::io::Write;
 
@@ -29,7 +29,7 @@ pub(super) enum Destination {
     Topic(Box<to_topic::Prepared>),
 }
 
-/// Makes an error name its topic, unless it does.
+/// Adds the topic's name to an error that lacks it.
 pub(super) fn of_topic<T>(topic: &str, result: anyhow::Result<T>) -> anyhow::Result<T> {
     let name = format!("topic '{topic}'");
     match result {
@@ -38,7 +38,7 @@ pub(super) fn of_topic<T>(topic: &str, result: anyhow::Result<T>) -> anyhow::Res
     }
 }
 
-/// `is_list` makes the output that of several topics, however many there are.
+/// Runs the jobs. `is_list` selects the multi-topic output format, even for one topic.
 pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>, is_list: bool) -> anyhow::Result<Exit> {
     let is_json = session.format() == Format::Json;
     for job in &jobs {
@@ -95,7 +95,7 @@ fn print_line(session: &mut Session, line: &str) {
     forget_lost_reader(session, printed.is_ok());
 }
 
-/// A reader that has gone changes neither the copy nor the exit code.
+/// Ignores a closed stdout, which must affect neither the copy nor the exit code.
 fn forget_lost_reader(session: &mut Session, was_printed: bool) {
     if !was_printed || session.out.flush().is_err() {
         session.out = Box::new(std::io::sink());

@@ -5,8 +5,7 @@
 //! `to_file` make its [`plan`] with `configs` and `groups`. `jobs` shows the plans and carries them
 //! out, and `running` lets [`ottla_record_tools::relay`] move the records.
 //!
-//! Invariant: everything that can be refused is refused before the plan is printed, and nothing is
-//! changed before that.
+//! Invariant: all validation happens before the plan is printed, and nothing changes before that.
 
 pub(crate) mod configs;
 mod groups;
@@ -50,7 +49,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     session.log_to_stderr();
     let runtime = runtime()?;
     let result = runtime.block_on(copy(session, &options, route, period));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
@@ -121,7 +120,7 @@ async fn copy(session: &mut Session, options: &Options, route: Route, period: Pe
     jobs::run(session, options, planned, is_list).await
 }
 
-/// The advice of a refusal is for a single topic, which can get another name.
+/// Adds an `--exclude` hint to an error whose advice assumes a single-topic copy.
 fn offer_exclusion(topic: &str, mut error: anyhow::Error) -> anyhow::Error {
     if let Some(Failure { advice: Some(advice), .. }) = error.downcast_mut::<Failure>() {
         advice.push_str(&format!("; --exclude {topic} copies only the others"));

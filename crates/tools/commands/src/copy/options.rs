@@ -211,7 +211,7 @@ pub(super) fn period(options: &Options) -> Result<Period, Usage> {
     let now_ms = SystemClock::new().now_ms();
     let moment = |flag: &str| {
         let parsed = options.value(flag)?.map(|text| time::moment(text, now_ms)).transpose();
-        // In a request, negative times are codes.
+        // In ListOffsets, negative timestamps have special meanings.
         parsed.map(|ms| ms.map(|ms| ms.max(0))).map_err(|why| Usage(format!("--{flag}: {why}")))
     };
     match (moment("from")?, moment("to")?) {

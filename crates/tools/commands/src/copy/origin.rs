@@ -1,4 +1,4 @@
-//! Describes the source of a copy, which is a topic or a file, and fixes where the copy ends.
+//! Describes the source of a copy, a topic or a file, and determines the end offsets of the copy.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,16 +25,16 @@ pub(super) struct Origin {
     pub(super) source: Source,
     /// `None` for a file.
     pub(super) topic: Option<Topic>,
-    /// The source for people and for programs.
+    /// The source's name as text and as JSON.
     name: (String, Value),
-    /// The partitions that go on after an open transaction.
+    /// The partitions in which an open transaction ends the copy before the log end.
     open_transactions: Vec<i32>,
-    /// Whether the groups were left out because nobody has asked for them.
+    /// Whether group offsets were omitted because no flag requested them.
     awaits_groups: bool,
     period: Period,
-    /// What the source has of each partition, also outside the period.
+    /// Each partition's full offset range in the source, ignoring the time range.
     whole: Vec<Extent>,
-    /// The records of the period that are known to lie after its end.
+    /// The number of records known to be in the time range but after the copy's end offset.
     late: u64,
 }
 
@@ -57,17 +57,17 @@ impl Origin {
         };
         if !options.has("no-configs") {
             let entries =
-                side.configs(name).await.map_err(|error| Failure::new(one_line(&error)).advise("--no-configs goes without them"))?;
+                side.configs(name).await.map_err(|error| Failure::new(one_line(&error)).advise("add --no-configs to copy without them"))?;
             configs::describe(&entries, &mut description);
         }
-        // The groups come first, so that none has read beyond the end of the copy.
+        // Read group offsets first, so that none is beyond the end of the copy.
         if wants_groups(options, has_groups) {
             description.groups = session.with_progress("Reading offsets", groups.take(&topic, &options.values("group"))).await?;
         }
         let ranges = topic.ranges(IsolationLevel::ReadCommitted).await?;
         let ends = topic.list(OffsetSpec::Latest, IsolationLevel::ReadUncommitted).await?;
         let stable = topic.list(OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
-        // Records that arrive between two of these calls are not a transaction.
+        // Records that arrive between these calls must not look like an open transaction.
         let open_transactions = (0..).zip(ends.iter().zip(&stable)).filter(|(_, (end, stable))| stable.offset < end.offset).map(|it| it.0);
         let open_transactions = open_transactions.collect();
         description.partitions = ranges.iter().map(|range| Extent { start: range.start, end: range.end, bytes: None }).collect();
@@ -110,7 +110,7 @@ impl Origin {
         self.awaits_groups = !wanted && !options.has("no-groups");
     }
 
-    /// Keeps only a range of time.
+    /// Restricts the copy to a time range.
     pub(super) async fn narrow(&mut self, period: Period) -> anyhow::Result<()> {
         if period != Period::default() {
             self.late = period.narrow(&mut self.source, &mut self.description).await?;
@@ -147,7 +147,7 @@ impl Origin {
             }
             // A time such as `-2h` is later at each run, and must not leave a hole in the copy.
             begins_early |= position.max(whole.start) < extent.start;
-            // Whoever wrote the file has accepted these.
+            // These gaps were already accepted when the file was written.
             let accepted = self.description.gaps.get(&partition).into_iter().flatten().filter(|lost| position < lost.end);
             plan.gaps.extend(accepted.map(|lost| (partition, lost.start.max(position)..lost.end)));
             let left = extent.end - position.max(whole.start);
@@ -178,8 +178,8 @@ impl Origin {
     }
 }
 
-/// Adds what only the plan needs. The sizes need a right on the cluster, and the latest time Kafka
-/// 3.0, so both may be missing.
+/// Adds sizes and timestamps for the plan. Sizes need a cluster permission and the latest timestamp
+/// needs Kafka 3.0, so both may be missing.
 async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> anyhow::Result<()> {
     let first = topic.list(OffsetSpec::Timestamp(0), IsolationLevel::ReadUncommitted).await?;
     description.oldest_ms = first.iter().map(|listed| listed.timestamp).filter(|time| *time >= 0).min();
@@ -204,7 +204,7 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
     Ok(())
 }
 
-/// Refuses a `--group` that has offsets in none of the topics.
+/// Rejects a `--group` that has offsets in none of the topics.
 pub(super) fn check_named_groups(options: &Options, origins: &[Origin]) -> Result<(), Failure> {
     let has_offsets = |group: &str| origins.iter().any(|origin| origin.description.groups.contains_key(group));
     let Some(lacking) = options.values("group").into_iter().find(|group| !has_offsets(group)) else { return Ok(()) };

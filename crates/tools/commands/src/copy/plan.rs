@@ -1,4 +1,4 @@
-//! The plan of a copy and its result, for people and as JSON.
+//! The plan and the result of a copy, as text and as JSON.
 
 use std::io::Write;
 use std::ops::Range;
@@ -15,13 +15,13 @@ use serde_json::{Value, json};
 
 use super::groups::Skipped;
 
-/// The most groups that the plan names for people.
+/// The maximum number of groups listed in text output.
 const NAMED_GROUPS: usize = 10;
 const LABEL_COLUMNS: usize = 10;
 
 #[derive(Default)]
 pub(super) struct Plan {
-    /// The source and the target, each for people and for programs.
+    /// The name of the source (and below, the target) as text and as JSON.
     source: (String, Value),
     pub(super) target: (String, Value),
     pub(super) resumes: bool,
@@ -34,7 +34,7 @@ pub(super) struct Plan {
     pub(super) left_out: Configs,
     /// The configs that the target has only during the copy.
     pub(super) temporary: Configs,
-    /// The offsets in the source, and in a topic's result those in the target.
+    /// The groups' source offsets, replaced by the translated ones after a copy into a topic.
     pub(super) groups: GroupOffsets,
     pub(super) skipped: Skipped,
     pub(super) awaits_groups: bool,
@@ -88,7 +88,7 @@ impl Plan {
         rows
     }
 
-    /// Prints the plan for people, and its warnings. Among others, it stands apart and they name it.
+    /// Prints the plan and its warnings. `has_others` adds a separator and the topic to warnings.
     pub(super) fn present(&self, session: &mut Session, has_others: bool) {
         let mut text = String::new();
         let width = session.width().map_or(usize::MAX, |width| width.saturating_sub(LABEL_COLUMNS));
@@ -101,7 +101,7 @@ impl Plan {
         if has_others && !text.is_empty() {
             text.push('\n');
         }
-        // The copy must not end with success, and without its records, because a reader has gone.
+        // Ignore a closed stdout, which would otherwise exit with success before copying.
         let _ = session.out.write_all(text.as_bytes()).and_then(|()| session.out.flush());
         let subject = self.source.1["topic"].as_str().filter(|_| has_others).map(|topic| format!("{topic}: ")).unwrap_or_default();
         self.warnings.iter().for_each(|warning| session.warn(format_args!("{subject}{warning}")));

@@ -13,7 +13,7 @@ use super::origin::Origin;
 const NAMED_GROUPS: usize = 5;
 const MAX_LOOKUP_BYTES: usize = 16 << 20;
 
-/// Returns whether a copy that has begun continues at another offset than its source.
+/// Returns whether the target's offsets already differ from the source's.
 pub(super) fn has_happened(sink: &TopicSink) -> bool {
     (0..sink.topic.partitions).any(|partition| sink.position(partition).is_some_and(|offset| offset != sink.target_position(partition)))
 }

@@ -12,17 +12,16 @@ use ottla_record_tools::relay::{Patience, Sink, Source, Tally, pump};
 
 use super::plan::Plan;
 
-/// How long the current round may still take after a signal. If it ends, no record is in doubt.
+/// How long the current round may take after a signal. If it finishes, no write is unconfirmed.
 pub(super) const LAST_ROUND: Duration = Duration::from_secs(1);
 
 pub(super) enum Outcome {
-    /// The records are copied. The exit code tells whether the groups have their offsets too.
+    /// The records are copied. The exit code shows whether the group offsets were copied too.
     Copied(Tally, Exit),
     Interrupted(Exit),
 }
 
-/// Listens for signals from the first records on. One listener serves all topics, so that no signal
-/// is lost between two of them.
+/// A signal listener, started on first use and shared by all topics so that no signal is lost.
 #[derive(Default)]
 pub(super) struct LateSignals(Option<Signals>);
 
@@ -61,7 +60,7 @@ pub(super) async fn run(
             biased;
             exit = signals.next() => {
                 stops.set(true);
-                // The next run finds out what has arrived, however this one ends.
+                // Even after a timeout, the next run detects which records were written.
                 let _ = tokio::time::timeout(LAST_ROUND, pumping).await;
                 Ok(Err(exit))
             }
@@ -77,7 +76,7 @@ pub(super) async fn run(
         }
     }
     if let Ok(Err(_)) = outcome {
-        session.warn(format_args!("stopped after {} records; the same command goes on from there", HumanCount(tally.get().records)));
+        session.warn(format_args!("stopped after {} records; run the same command to resume", HumanCount(tally.get().records)));
     }
     outcome
 }

@@ -14,11 +14,11 @@ use ottla_wire::common::pattern::{Pattern, PatternError};
 use ottla_wire::common::topic_name;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// What the name of each file in a folder has after its topic.
+/// The extension of the per-topic files in a backup directory.
 const SUFFIX: &str = ".ottla";
 
 pub(super) struct Selection {
-    /// If it is empty, the expressions choose among all topics.
+    /// The topics given by name. If empty, the patterns select from all topics.
     named: BTreeSet<String>,
     include: Option<Pattern>,
     exclude: Option<Pattern>,
@@ -28,14 +28,14 @@ pub(super) fn file_of(dir: &Path, topic: &str) -> PathBuf {
     dir.join(format!("{topic}{SUFFIX}"))
 }
 
-/// Each topic holds its journal or its file from the plan on. If this fails, the old limit stays.
+/// Raises the open file limit if possible, because each topic keeps its journal or file open.
 pub(super) fn allow_many_open_files() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
-/// Compiles a list of expressions. No topic has a comma in its name, so only that of a count such as
-/// `{1,3}` is meant as itself.
+/// Compiles a comma-separated list of patterns. A comma in a quantifier like `{1,3}` does not
+/// split.
 fn any_of(list: &str) -> Result<Pattern, PatternError> {
     let mut expression = String::new();
     for part in list.split(',') {
@@ -62,7 +62,7 @@ impl Selection {
         Ok(!topic_name::is_internal(topic) && matches(&self.include)? != Some(false) && matches(&self.exclude)? != Some(true))
     }
 
-    /// Returns the chosen topics in the order of their names. `place` says where `all` are.
+    /// Returns the selected topics, sorted. `place` names the cluster or directory for errors.
     fn among(&self, all: BTreeSet<String>, place: &str) -> anyhow::Result<Vec<String>> {
         let mut chosen = Vec::new();
         for topic in if self.named.is_empty() { all } else { self.named.clone() } {
@@ -80,7 +80,7 @@ impl Selection {
 
     pub(super) async fn in_cluster(&self, admin: &Admin, label: &str) -> anyhow::Result<Vec<String>> {
         let listed = if self.named.is_empty() { admin.list_topics().await? } else { Vec::new() };
-        // The list of remote segments is true only of its own cluster.
+        // Skip tiered storage's internal topics, which are valid only in their own cluster.
         self.among(
             listed.into_iter().filter(|topic| !topic.is_internal && !is_own_topic(&topic.name)).map(|topic| topic.name).collect(),
             label,

@@ -26,14 +26,14 @@ pub(super) struct Side {
 }
 
 impl Side {
-    /// Connects to the cluster that every tool would choose.
+    /// Connects to the cluster that the standard connection flags select.
     pub(super) async fn first(session: &mut Session, options: &Options) -> anyhow::Result<Side> {
         let config = connect::admin_config(session, options, None)?;
         Side::reach(session, &config, false).await
     }
 
-    /// Connects to the cluster that the flags for a target name, if there are any. It takes no login
-    /// from the source, and no address from the environment.
+    /// Connects to the target cluster if the `--to-*` flags name one. It uses neither the source's
+    /// credentials nor an address from the environment.
     pub(super) async fn other(session: &mut Session, options: &Options) -> anyhow::Result<Option<Side>> {
         if !OTHER_CLUSTER.iter().any(|name| options.has(name)) {
             return Ok(None);
@@ -57,7 +57,7 @@ impl Side {
             session.warn(warning);
         }
         let side = Side::reach(session, &config, true).await?;
-        // A profile that only guards this side may be the source's.
+        // Label it by address: a profile that only guards this cluster may be the source's.
         Ok(Some(if name.is_some() { side } else { Side { label: connect::describe_servers(&config), ..side } }))
     }
 

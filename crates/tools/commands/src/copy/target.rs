@@ -1,4 +1,4 @@
-//! Creates the topic that a copy fills, and changes its configs for the time of the copy.
+//! Creates the target topic of a copy, and changes its configs for the duration of the copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use ottla_wire::protocol::messages::{DescribeConfigsRequest, InitProducerIdReque
 use super::configs;
 use super::sides::Side;
 
-/// A topic that does not exist yet, and that the cluster has agreed to.
+/// A target topic that the cluster has validated but not created yet.
 pub(super) struct Draft {
     pub(super) topic: NewTopic,
     /// The source's configs that it does not get, each with the reason.
@@ -41,13 +41,13 @@ impl Draft {
         let refused = || format!("cannot create topic '{name}'");
         let values = |created: CreatedTopic| {
             let unknown = Failure::new(format!("the cluster does not say which configs topic '{name}' would have"));
-            let unknown = unknown.advise("that needs Kafka 2.4, and the right to describe its configs");
+            let unknown = unknown.advise("that needs Kafka 2.4, and permission to describe its configs");
             created.configs.as_deref().map(ottla_admin_tools::config_values::values).filter(|values| !values.is_empty()).ok_or(unknown)
         };
         let num_partitions = Some(source.partitions.len().try_into()?);
         let mut topic = NewTopic { name: name.to_owned(), num_partitions, replication_factor: replicas, ..NewTopic::default() };
         let plain = match request(side, &topic, true).await {
-            // The cluster's default is more than it has brokers.
+            // The cluster's default replication factor exceeds its number of brokers.
             Err(error) if replicas.is_none() && error.is(ErrorCode::InvalidReplicationFactor) => {
                 request(side, &NewTopic { replication_factor: Some(1), ..topic.clone() }, true).await
             }
@@ -74,8 +74,8 @@ impl Draft {
     }
 }
 
-/// Returns the notes of a new journal, with a new producer id. This is the first request that a
-/// profile's guard sees, and the first that needs the right to write.
+/// Returns the initial journal state, with a new producer id. This is the first request that a
+/// profile's guard checks, and the first that needs write permission.
 pub(super) async fn new_producer(side: &Side) -> anyhow::Result<Notes> {
     let cluster = side.admin.cluster();
     let request = InitProducerIdRequest { transactional_id: None, transaction_timeout_ms: i32::MAX, ..Default::default() };
@@ -137,7 +137,7 @@ async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Gives the configs that this or an earlier run has changed their values back.
+/// Restores the configs that this or an earlier run changed temporarily.
 pub(super) async fn restore(sink: &mut TopicSink) -> anyhow::Result<()> {
     let mut notes = sink.journal.notes().clone();
     if notes.changed_configs.is_empty() {

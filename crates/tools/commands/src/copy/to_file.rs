@@ -21,7 +21,7 @@ pub(super) fn prepare(options: &Options, origin: &Origin, path: &Path) -> anyhow
         |(partition, extent): (i32, &Extent)| Some((partition, sink.start(partition).filter(|start| *start > extent.start)?));
     if let Some((partition, start)) = (0..).zip(&origin.description.partitions).find_map(begins_later) {
         let text = format!("{} begins partition {partition} at offset {start}, and cannot get earlier records", path.display());
-        return Err(Failure::new(text).advise("give the --from that has made it, or another name").into());
+        return Err(Failure::new(text).advise("use the --from that created the file, or another file name").into());
     }
     let state = match (path.exists(), options.has("overwrite")) {
         (false, _) => "new",

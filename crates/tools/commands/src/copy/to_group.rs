@@ -39,7 +39,7 @@ pub(super) async fn copy(
         for (partition, old, new) in &rows {
             table.row([TableCell::from(&partition.topic), partition.partition.into(), or_missing(old).into(), new.into()]);
         }
-        // The copy must not end with success, and without the offsets, because a reader has gone.
+        // Ignore a closed stdout, which would otherwise exit with success before copying.
         let _ = table.print(session).and_then(|()| session.out.flush());
     }
     if !is_dry {

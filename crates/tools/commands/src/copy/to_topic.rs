@@ -25,7 +25,7 @@ use super::target::{self, Draft};
 
 enum State {
     Missing(Draft),
-    /// The topic exists, with these ends, and no run of this copy has written to it.
+    /// The topic exists, with these end offsets, and no run of this copy has written to it.
     Unused(Topic, Vec<i64>),
     Begun(Box<TopicSink>),
 }
@@ -47,7 +47,7 @@ fn journal_dir(session: &Session, options: &Options) -> anyhow::Result<PathBuf> 
     Ok(dir.ok_or_else(|| Failure::new("there is no folder for the copy's journal").advise("add --journal-dir DIR"))?)
 }
 
-/// The name has the ids of both topics, so a topic that is created again has no journal.
+/// Returns the journal's path. It contains both topic ids, so a recreated topic has no journal.
 fn journal_path(dir: &Path, source: &Description, target: &Description) -> PathBuf {
     dir.join(format!("{}.{}.journal", source.key(), target.key()))
 }
@@ -62,7 +62,7 @@ fn unproven(records: i64) -> Option<String> {
     Some(format!("--allow-gaps counts {} as copied, which the target has removed or never got", counted(records, "record")))
 }
 
-/// Refuses a run after which the target would lack records that the source has, because a copy only
+/// Rejects a run after which the target would lack records that the source has, because a copy only
 /// goes forward. Returns warnings for what the user accepts. `values` are the target's configs.
 async fn check_behind(options: &Options, origin: &Origin, sink: &TopicSink, values: &Configs) -> anyhow::Result<Vec<String>> {
     let (name, mut warnings) = (&sink.topic.name, Vec::new());
@@ -196,19 +196,20 @@ impl Target {
         Ok(plan)
     }
 
-    /// Returns whether records of others are, or will be, before records of this copy.
+    /// Returns whether other producers' records precede, or will precede, this copy's in the
+    /// target.
     fn is_mixed(&self, options: &Options) -> bool {
         (!self.is_owned && options.has("append")) || self.sink().is_some_and(|sink| !sink.journal.notes().owns_target)
     }
 
-    /// Makes sure that the target takes the records as they are, and keeps them.
+    /// Checks that the target's configs accept the records unchanged, and retain them.
     fn check_configs(&self, options: &Options, origin: &Origin, name: &str, plan: &mut Plan) -> Result<(), Failure> {
         let now_ms = SystemClock::new().now_ms();
         let needed = configs::for_times(&self.values, &origin.description, now_ms);
         if self.is_owned {
             plan.temporary = needed;
         } else if needed.contains_key(TIMESTAMP_TYPE) {
-            // A change would also affect the records of others. A limit only refuses a batch.
+            // Changing it would affect other producers too. A timestamp limit only rejects a batch.
             let failure = Failure::new(format!("topic '{name}' has LogAppendTime, and would replace the times of the records"));
             return Err(failure.advise(format!("set {TIMESTAMP_TYPE}=CreateTime with kafka-configs for the copy")));
         }
@@ -235,7 +236,7 @@ impl Target {
             State::Missing(draft) => (draft.create(side).await?, vec![0; source.partitions.len()]),
             State::Unused(topic, ends) => (topic, ends),
             State::Begun(mut sink) => {
-                // A later run finds only the records that others write after this one.
+                // Record this now: a later run detects only foreign records written after this run.
                 if is_mixed && sink.journal.notes().owns_target {
                     let notes = Notes { owns_target: false, ..sink.journal.notes().clone() };
                     sink.journal.write_notes(notes)?;
@@ -285,7 +286,7 @@ pub(super) async fn copy(
     if !plan.temporary.is_empty() {
         target::change(&mut sink, &plan.temporary, &own).await?;
     }
-    // The plan has told of these.
+    // The plan has already warned about these records.
     sink.assumed = 0;
     let (patience, signals) = (Patience::new(&sink.topic), signals.listen()?);
     let ran = running::run(session, plan, &mut origin.source, Sink::Topic(&mut sink), patience, signals).await;
@@ -295,7 +296,7 @@ pub(super) async fn copy(
     }
     let changed = &sink.journal.notes().changed_configs;
     if !matches!(ran, Ok(Ok(_))) && !changed.is_empty() {
-        // A request may still be on its way, and its records need their times too.
+        // Keep the temporary configs, because an in-flight request still needs them.
         session.warn(format_args!("topic '{name}' gets its own {} back when the copy is complete", listed(changed.keys(), "and")));
     }
     let tally = match ran? {
@@ -307,9 +308,9 @@ pub(super) async fn copy(
         groups::commit(&mut sink, &mut plan.groups, options.has("overwrite-offsets")).await
     };
     let (skipped, refused) = match signals.let_finish(running::LAST_ROUND, finishing).await {
-        Ok(finished) => finished.context("the records are copied, and the same command does the rest")?,
+        Ok(finished) => finished.context("the records are copied; run the same command to finish")?,
         Err(exit) => {
-            session.warn("stopped after the last record; the same command does the rest");
+            session.warn("stopped after the last record; run the same command to finish");
             return Ok(Outcome::Interrupted(exit));
         }
     };
@@ -318,7 +319,7 @@ pub(super) async fn copy(
         session.warn(format_args!("{name}: {warning}"));
         plan.warnings.push(warning);
     }
-    // The plan has promised these groups their offsets.
+    // The plan included these groups, so skipping one is a failure.
     let exit = if skipped.is_empty() && refused.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
     plan.skipped.extend(skipped.into_iter().chain(refused));
     for (group, reason) in &plan.skipped {

@@ -1,8 +1,8 @@
 //! Turns the variables and files of `bitnami/kafka` that are not properties into properties: its
 //! users, its certificates, and the commands that compute an id.
 //!
-//! Invariant: what keeps a client out of that image keeps it out of ours, or the node does not start.
-//! A variable for the property itself takes precedence, as it does there.
+//! Invariant: a setting that denies a client in Bitnami's image does so in ours, or the node does
+//! not start. As there, a variable for the property itself takes precedence.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -55,7 +55,7 @@ fn mounted_file(variables: Variables<'_>, name: &str) -> Option<String> {
     config_dirs(variables).into_iter().map(|dir| dir.join(name)).find(|path| path.exists()).map(|path| path.display().to_string())
 }
 
-/// Returns where a `server.properties` is mounted for that image.
+/// Returns where a `server.properties` is mounted for Bitnami's image.
 pub(super) fn properties_file(variables: Variables<'_>) -> String {
     let [dir, _] = config_dirs(variables);
     dir.join("server.properties").display().to_string()
@@ -93,7 +93,7 @@ impl Layers<'_> {
         configs.iter().any(|name| self.get(name).or_else(|| self.get(&format!("listener.name.{}.{name}", listener.name))).is_some())
     }
 
-    /// Adds what a variable says. It takes precedence over the file.
+    /// Adds a property derived from a variable. It takes precedence over the file.
     fn add(&mut self, name: &str, value: &str) {
         self.set.entry(name.to_owned()).or_insert_with(|| value.to_owned());
     }
@@ -162,7 +162,7 @@ fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>
     let mut is_asked_for = false;
     for (variable, name) in variables.0.keys().filter_map(|variable| Some((variable, client_auth_of(variable)?.to_lowercase()))) {
         let Some(value) = client_auth(variable)? else { continue };
-        // The node judges a name that is not a listener's.
+        // An unknown listener name is passed on for the node to validate.
         let name = listeners.iter().find(|listener| listener.name.replace('-', "_") == name).map_or(&name, |listener| &listener.name);
         layers.add(&format!("listener.name.{name}.ssl.client.auth"), &value);
         is_asked_for = true;
@@ -182,7 +182,7 @@ fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>
     let ending = store_type.to_lowercase();
     let lack = |layers: &Layers<'_>, configs: &[&str]| secured.iter().any(|listener| !layers.has_any(listener, configs));
     if let Some(keystore) = mounted_file(variables, &format!("certs/kafka.keystore.{ending}")) {
-        // That image wants certificates from clients unless it is told otherwise, or has a mounted file.
+        // Bitnami's image requires client certificates by default, unless a config file is mounted.
         if !Path::new(&properties_file(variables)).exists() {
             layers.add_default("ssl.client.auth", "required");
         }
@@ -210,7 +210,7 @@ fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>
             layers.add("ssl.truststore.password", &password);
         }
     }
-    // Without a truststore the node would admit every client of a public authority.
+    // Without a truststore, the node would accept any certificate from a public CA.
     let wants_certificate = |listener: &Listener| {
         let own = layers.get(&format!("listener.name.{}.ssl.client.auth", listener.name));
         own.or_else(|| layers.get("ssl.client.auth").filter(|_| listener.protocol == "SSL")).is_some_and(|value| value != "none")
@@ -253,7 +253,7 @@ fn logins(listener: &Listener, accounts: &Accounts, layers: &mut Layers<'_>) {
     }
 }
 
-/// Returns a text in the quotes of JAAS.
+/// Quotes a string for a JAAS config.
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r"))
 }

@@ -1,4 +1,4 @@
-//! Tells from what the user has set whether a container is one of several.
+//! Infers from a container's settings whether it is part of a multi-node cluster.
 
 use anyhow::bail;
 use ottla_cli::session::Session;
@@ -12,7 +12,7 @@ fn counts_replicas(name: &str) -> bool {
     config::broker().get(name).is_some() && [".replication.factor", ".min.isr", "min.insync.replicas"].iter().any(|end| name.ends_with(end))
 }
 
-/// Returns whether a default of the image is right only for a node that is its whole cluster.
+/// Returns whether a default of the image is valid only for a single-node cluster.
 pub(super) fn is_for_sole_node(name: &str) -> bool {
     counts_replicas(name) || name == "group.initial.rebalance.delay.ms"
 }
@@ -29,8 +29,8 @@ pub(super) fn has_other_nodes(given: &Properties, variables: Variables<'_>) -> R
         || count(variables.get(INITIAL_CONTROLLERS)?.as_ref()) > 1)
 }
 
-/// Returns whether a broker advertises what no second broker would: a host without a number, or the
-/// usual port of this machine.
+/// Returns whether the advertised address suggests a single broker: a host name without a number,
+/// or the default port on this machine.
 fn has_address_of_sole_broker(advertised: &str) -> bool {
     let addresses: Vec<(&str, &str)> = advertised.split(',').filter_map(|it| it.trim().split_once("://")?.1.rsplit_once(':')).collect();
     let is_local = |host: &str| ["localhost", "127.0.0.1"].contains(&host);
@@ -39,8 +39,8 @@ fn has_address_of_sole_broker(advertised: &str) -> bool {
         && addresses.iter().any(|&(host, port)| is_only(host) || port == "9092")
 }
 
-/// Refuses a broker from the time of ZooKeeper that is one of several. Such brokers found each other
-/// there, so each would now become a cluster of its own.
+/// Rejects a ZooKeeper-era config of a multi-broker cluster. Its brokers found each other through
+/// ZooKeeper, so each would now form its own cluster.
 pub(super) fn check_zookeeper(session: &mut Session, given: &Properties, is_formatted: bool) -> anyhow::Result<()> {
     let text = |name: &str| given.get(name).map_or("", |value| value.trim());
     if text("zookeeper.metadata.migration.enable").eq_ignore_ascii_case("true") {
@@ -49,14 +49,15 @@ pub(super) fn check_zookeeper(session: &mut Session, given: &Properties, is_form
     let has_zookeeper = !text("zookeeper.connect").is_empty();
     if text("process.roles").is_empty() {
         let number = |name: &str| text(name).parse::<i64>().unwrap_or(0);
-        // Without ZooKeeper the only sign is a number of replicas with which no group could work.
+        // Without ZooKeeper, the only evidence is a replica count with which no group could work.
         let counts =
             |name: &str| if has_zookeeper { counts_replicas(name) } else { name == "offsets.topic.replication.factor" && !is_formatted };
-        // Files for a single broker often lower the replicas of the internal topics, and leave their minimum.
+        // Single-broker configs often lower the internal replication factors but not the minimum
+        // ISR.
         let is_left = |name: &str| name.ends_with(".min.isr") && number("offsets.topic.replication.factor") == 1;
         let replicas =
             given.keys().find(|name| counts(name) && number(name) > 1 && !is_left(name)).map(|name| format!("{name}={}", text(name)));
-        // First brokers have ids such as 0, 1, 101 and 1001.
+        // A cluster's first broker typically has an id such as 0, 1, 101 or 1001.
         let is_later = number("node.id") % 100 > 1 && !has_address_of_sole_broker(text("advertised.listeners"));
         let id = (has_zookeeper && !is_formatted && is_later).then(|| format!("the id {}", text("node.id")));
         if let Some(sign) = replicas.or(id) {

@@ -33,7 +33,7 @@ type Properties = BTreeMap<String, String>;
 /// The directory for the keys and passwords whose file names the variables contain.
 const SECRETS: &str = "/etc/kafka/secrets";
 
-/// Settings that only make sense together.
+/// The listener settings, whose defaults apply all together or not at all.
 const LISTENING: [&str; 7] = [
     "process.roles",
     "listeners",
@@ -52,7 +52,6 @@ pub(super) fn command() -> Command {
         .arg(file("FILE", "file").help("A server.properties file, ignored if missing"))
 }
 
-/// Runs `ottla environment DEFAULTS FILE`.
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     let Some(words) = ottla_cli::help::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let (defaults, file) = (words[0].to_string_lossy().into_owned(), words[1].to_string_lossy().into_owned());
@@ -85,7 +84,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     Ok(Exit::SUCCESS)
 }
 
-/// Returns the properties as the node will see them. The node reports references that fail.
+/// Resolves config provider references. The node reports those that fail.
 fn resolved(properties: &Properties) -> Properties {
     let mut resolved = properties.clone();
     config_providers::resolve(&mut resolved).map_or_else(|_| properties.clone(), |_| resolved)
@@ -109,8 +108,7 @@ fn property_variables(environment: &Properties, mounted: &Properties) -> Propert
         .collect_map()
 }
 
-/// Returns the properties that these variables set. `read` returns the contents of a file that a
-/// variable names.
+/// Returns the properties that these variables set. `read` reads a file that a variable names.
 fn set_by(variables: &BTreeMap<String, String>, read: impl Fn(&str) -> anyhow::Result<String>) -> anyhow::Result<BTreeMap<String, String>> {
     let secret = |path: &str| read(path).map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
     let mut all = BTreeMap::new();

@@ -1,6 +1,6 @@
-//! Finds the listeners of a container, and mends the names of their properties. A variable has an
-//! underscore where the property has a dot, so `KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` reads as
-//! if it were for a listener called `sasl`.
+//! Finds the listeners of a container, and repairs the names of their properties. A variable has an
+//! underscore where the property has a dot, so `KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` reads
+//! as if it were for a listener called `sasl`.
 
 use anyhow::Context;
 use ottla_log::metadata::config::variables;
@@ -10,9 +10,9 @@ use super::Properties;
 
 /// A listener of this node, or one of the controllers to which it connects.
 pub(super) struct Listener {
-    /// In lower case, as in the names of properties.
+    /// The listener name in lower case, as in property names.
     pub(super) name: String,
-    /// In upper case.
+    /// The security protocol in upper case.
     pub(super) protocol: String,
     pub(super) is_for_controllers: bool,
     pub(super) is_for_brokers: bool,
@@ -41,8 +41,8 @@ pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
     names.into_iter().map(listener).collect()
 }
 
-/// Returns the properties from variables, with the listeners and mechanisms as the node names them.
-/// `node` has all its properties. Nodes share variables, so the listeners of others count too.
+/// Restores listener and mechanism names in properties derived from variables. `node` has all of
+/// the node's properties. Nodes share variables, so other nodes' listeners count too.
 pub(super) fn of_listeners(set: Properties, node: &Properties) -> anyhow::Result<Properties> {
     let mapped = node.get("listener.security.protocol.map").into_iter().flat_map(|map| map.split(','));
     let mapped = mapped.filter_map(|pair| Some(pair.rsplit_once(':')?.0.trim().to_lowercase()));
@@ -62,7 +62,7 @@ pub(super) fn of_listeners(set: Properties, node: &Properties) -> anyhow::Result
     Ok(all)
 }
 
-/// Returns the property that `name` stands for, of the listener with the longest name that fits.
+/// Restores the listener name in a property name, choosing the longest listener that matches.
 fn mended(name: &str, listeners: &[String]) -> Option<String> {
     let written = name.strip_prefix("listener.name.")?.replace(".scram.sha.", ".scram-sha-");
     let is_setting =

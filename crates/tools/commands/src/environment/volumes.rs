@@ -8,8 +8,7 @@ use ottla_log::storage::meta_properties::META_PROPERTIES;
 
 use super::Properties;
 
-/// Where volumes are mounted for other images, each with the directory for the data. The last one
-/// that is mounted counts.
+/// Volume mount points of other Kafka images, with their data directories. The last mounted wins.
 const VOLUMES: [(&str, &str); 5] = [
     ("/tmp/kraft-combined-logs", "/tmp/kraft-combined-logs"),
     ("/tmp/kafka-logs", "/tmp/kafka-logs"),

@@ -1,5 +1,4 @@
-//! Generates the shells' completion scripts, and man pages from the same clap definitions that parse
-//! the arguments.
+//! Generates shell completion scripts, and man pages from the clap definitions.
 //!
 //! Invariant: the committed files under `completions/` and `man/` are what [`files`] returns; a test
 //! compares them.

@@ -2,7 +2,7 @@
 //! and no flag, so a saved script stays right after an upgrade.
 //!
 //! Each script passes the line and the variables that it mentions in the environment, where other
-//! users cannot see a password. Invariant: a script never expands the line or the answer.
+//! users cannot see a password. Invariant: a script never expands the line or the completions.
 
 use crate::TOOLS;
 
@@ -147,11 +147,11 @@ Register-ArgumentCompleter -Native -CommandName '@PROGRAMS@'.Split(' ') -ScriptB
 }
 "#;
 
-/// Each shell with its file in `completions/`, and the pattern of its script.
+/// Each shell with its file in `completions/`, and the template of its script.
 pub(super) const SHELLS: [(&str, &str, &str); 4] =
     [("bash", "ottla.bash", BASH), ("zsh", "_ottla", ZSH), ("fish", "ottla.fish", FISH), ("powershell", "_ottla.ps1", POWERSHELL)];
 
-/// Returns the script for one of the patterns in [`SHELLS`].
+/// Returns the script for one of the templates in [`SHELLS`].
 pub(super) fn script(pattern: &str) -> String {
     let tools: Vec<String> = TOOLS.iter().map(|tool| format!("{0} {0}.sh", tool.name)).collect();
     pattern.replace("@HEAD@", HEAD).replace("@PROGRAMS@", &format!("ottla {}", tools.join(" ")))

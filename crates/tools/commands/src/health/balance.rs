@@ -1,5 +1,4 @@
-//! Says where a cluster is uneven. It asks the planner of `ottla cluster rebalance`, so it warns only
-//! of what a move would mend.
+//! The balance check. It uses the rebalance planner, so it warns only of what a move would fix.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +26,7 @@ pub(super) fn judge(facts: &Facts) -> Option<Check> {
     if let Some(reason) = unsettled(facts) {
         return Some(Check { applies: false, summary: format!("not checked while {reason}"), ..check });
     }
-    // Other checks have these gaps too, so they do not change the exit code.
+    // Other checks report this missing data too, so it does not change the exit code.
     check.skip(facts.unlisted_topics.as_ref());
     for broker in facts.brokers.values() {
         if let Broker::Running { disks: Err(gap), .. } = broker {
@@ -46,7 +45,7 @@ pub(super) fn judge(facts: &Facts) -> Option<Check> {
     Some(check)
 }
 
-/// Warns if the controller's balancer replaces lost replicas, or does not do what its operator expects.
+/// Warns if the controller's balancer is replacing lost replicas or not working as expected.
 fn add_balancer(check: &mut Check, status: &Value) {
     let mut healing = Items::of("partition");
     for one in status["moving"].as_array().into_iter().flatten().filter(|it| it["reason"] == "brokerDown" || it["reason"] == "diskFailed") {
@@ -65,7 +64,7 @@ fn add_balancer(check: &mut Check, status: &Value) {
     check.warn(kind, message, status["advice"].as_str().unwrap_or("'ottla cluster balancer status' says more"));
 }
 
-/// Returns why the load of this moment says nothing. Other checks tell of these things.
+/// Returns why the current load is not representative. Other checks report these conditions.
 fn unsettled(facts: &Facts) -> Option<&'static str> {
     let disks = facts.brokers.values().filter_map(|it| if let Broker::Running { disks, .. } = it { disks.as_ref().ok() } else { None });
     let is_shifting = disks.flatten().flat_map(|disk| &disk.topics).flat_map(|topic| &topic.partitions).any(|it| it.is_future_key);
@@ -78,8 +77,8 @@ fn unsettled(facts: &Facts) -> Option<&'static str> {
     }
 }
 
-/// The partitions lack their `min.insync.replicas`, so that a skew shows even if that must be lowered
-/// for the move. `rebalance` then says so.
+/// Builds the planner's input. It omits `min.insync.replicas`, so that a skew is reported even if
+/// the move needs a lower value, which `rebalance` then explains.
 fn cluster(facts: &Facts) -> Cluster {
     let mut partitions = Vec::new();
     for topic in &facts.topics {

@@ -1,4 +1,4 @@
-//! Judges how far the bucket and the backup in it are behind, and why.
+//! Checks how far tiered storage uploads and backups are behind, and why.
 
 use indicatif::HumanBytes;
 use ottla_admin_tools::counts::{counted, counted_with_commas};
@@ -7,10 +7,10 @@ use ottla_tiered_storage::report::PartitionReport;
 use super::facts::{Broker, Facts, Upload};
 use super::report::{Check, Items, Status};
 
-/// A segment that has waited this long is late, and so is a backup this long after its time.
+/// The delay after which a pending segment upload or a due backup counts as late.
 const LATE_MS: u64 = 300_000;
-/// A leader that tells only offsets is behind with more than these: the active segment, one that is
-/// being uploaded, and one that waits for the next round.
+/// The normal number of pending segments for a leader that reports only offsets: the active one,
+/// one being uploaded, and one waiting for the next round.
 const PENDING_SEGMENTS: i64 = 3;
 
 pub(super) fn judge(facts: &Facts) -> Check {
@@ -44,7 +44,7 @@ pub(super) fn judge(facts: &Facts) -> Check {
     check
 }
 
-/// Lists the replicas that have a `cause`. Most have the same one, so the message gives only the first.
+/// Lists the replicas with a `cause`. The message shows only the first, as most are the same.
 fn with_cause(
     check: &mut Check,
     facts: &Facts,
@@ -82,7 +82,7 @@ fn behind(facts: &Facts) -> Items {
     items
 }
 
-/// Returns the end of the summary.
+/// Adds findings about backups, and returns the suffix for the check's summary.
 fn backups(check: &mut Check, facts: &Facts) -> String {
     let mut oldest_s = None;
     for (id, backup) in facts.tiers.iter().filter_map(|(id, report)| Some((id, report.backup.as_ref()?))) {

@@ -1,7 +1,6 @@
-//! Decides from the facts whether the partitions and the quorum can do without one node.
+//! Checks whether the partitions and the quorum stay available if one node stops.
 //!
-//! Trouble that the stop would not make worse is not a reason against it. Otherwise nobody could
-//! restart the node that causes the trouble.
+//! Problems that the stop would not worsen do not count, so that a faulty node can be restarted.
 
 use ottla_admin_tools::counts::counted;
 
@@ -25,7 +24,7 @@ pub(super) fn judge(facts: &Facts, node: i32) -> Report {
 
 fn quorum(facts: &Facts, node: i32) -> Check {
     let mut check = Check::new("quorum");
-    // Even a plain broker needs the quorum, which hands its partitions over.
+    // Even a broker-only node needs the quorum to move its partitions' leadership.
     require_leader(&mut check, &facts.quorum);
     let Quorum::Led(leader) = &facts.quorum else { return check };
     let (voters, majority) = (&leader.log.current_voters, leader.majority());

@@ -1,4 +1,4 @@
-//! What a cluster has told about itself at one moment, and what it has not told.
+//! A snapshot of the cluster state for the health checks, including what could not be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,13 +26,13 @@ pub(super) struct Facts {
     pub(super) racks: BTreeMap<i32, String>,
     /// Why `brokers` may lack fenced brokers that have no replica.
     pub(super) unlisted_brokers: Option<Gap>,
-    /// The damage that each broker knows of. Apache Kafka keeps no account of it.
+    /// The corruption that each broker has detected. Apache Kafka does not track it.
     pub(super) damage: BTreeMap<i32, DamageReport>,
     /// The services of `ottla serve --with`. The nodes of `--nodes` all report the same ones.
     pub(super) services: BTreeSet<ServiceReport>,
     pub(super) quorum: Quorum,
     pub(super) topics: Vec<Topic>,
-    /// Why `topics` may lack some.
+    /// Why `topics` may be incomplete.
     pub(super) unlisted_topics: Option<Gap>,
     /// The replicas that moves are adding, by topic and partition.
     pub(super) adding: Known<Adding>,
@@ -40,16 +40,16 @@ pub(super) struct Facts {
     pub(super) balancer: Value,
     /// The partition of each hanging transaction.
     pub(super) hanging: Vec<TopicPartition>,
-    /// Why `hanging` may lack some.
+    /// Why `hanging` may be incomplete.
     pub(super) unlisted_hanging: Option<Gap>,
-    /// What the brokers that have a bucket, or need one, tell of it. Apache Kafka tells nothing.
+    /// The tiered storage report of each broker that has or needs a bucket. Apache Kafka has none.
     pub(super) tiers: BTreeMap<i32, TierReport>,
     pub(super) uploads: Vec<Upload>,
-    /// Why `uploads` may lack some.
+    /// Why `uploads` may be incomplete.
     pub(super) unlisted_uploads: Option<Gap>,
 }
 
-/// A tiered partition on its leader.
+/// The upload state of a tiered partition on its leader.
 pub(super) struct Upload {
     pub(super) partition: TopicPartition,
     pub(super) leader: i32,
@@ -87,7 +87,7 @@ impl Facts {
 pub(super) struct Gap {
     /// A clause that follows "because".
     pub(super) reason: String,
-    /// Whether another look may succeed. A missing right or an old version stays.
+    /// Whether a retry may succeed, unlike with a missing permission or an old version.
     pub(super) may_pass: bool,
 }
 
@@ -109,7 +109,7 @@ pub(super) enum Broker {
         /// `None` on a listener without TLS.
         certificates: Option<Known<Vec<CertificateInfo>>>,
     },
-    /// The cluster counts on it, but it does not answer or has no address on this listener.
+    /// It is not fenced, but does not respond or has no address on this listener.
     Unreachable(Unreachable),
     /// It is fenced, or has replicas without being registered.
     Fenced,
@@ -143,8 +143,7 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    /// Returns how many replicas a write with `acks=all` needs. As in Kafka, that is never more
-    /// than the partition has.
+    /// Returns the effective minimum ISR, which as in Kafka is capped at the number of replicas.
     pub(super) fn needed(&self, partition: &MetadataResponsePartition) -> Result<usize, &Gap> {
         self.min_isr.as_ref().map(|min_isr| partition.replica_nodes.len().min(*min_isr))
     }
@@ -165,7 +164,7 @@ pub(super) struct Leader {
 }
 
 impl Quorum {
-    /// Reads an answer to DescribeQuorum that has no error.
+    /// Converts a successful DescribeQuorum response.
     pub(super) fn of(log: PartitionData) -> Quorum {
         // A node that is not the leader may name one, but does not know where its log ends.
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id && voter.log_end_offset >= 0);

@@ -1,8 +1,7 @@
-//! Asks a cluster for the [`Facts`].
+//! Collects the [`Facts`] for the health checks.
 //!
-//! Invariant: all brokers are asked at the same time, so silent nodes and a quorum without a leader
-//! cost the time limit once. Invariant: only one broker is asked for all partitions; the others are
-//! asked for their own.
+//! Invariant: all brokers are queried concurrently, so unresponsive nodes and a leaderless quorum
+//! cost one timeout. Invariant: only one broker is queried for all partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,9 +39,8 @@ use super::{hanging, uploads};
 const CLIENT_ID: &str = "ottla-health";
 const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
 
-/// Returns the facts, or why no broker answers. The outer error is one that waiting cannot mend,
-/// such as a wrong password. Without `is_whole`, the facts lack transactions, uploads and the
-/// balancer.
+/// Returns the snapshot, or why no broker responds. The outer error is non-retriable, such as a
+/// wrong password. Without `is_whole`, it omits transactions, uploads and the balancer.
 pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool) -> anyhow::Result<Result<Facts, Unreachable>> {
     let cluster = match Cluster::connect(config, CLIENT_ID).await {
         Ok(cluster) => cluster,
@@ -86,8 +84,8 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     let Visits { mut brokers, connections, mut stored_topics, damage, services, tiers, sizes } = visits;
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
-    // A broker that lacks this listener is in no list of brokers, and yet it may serve. One in an
-    // ISR is fenced only if it is the last there, and then the list of fenced brokers has it.
+    // A broker without this listener is not in the broker list, but may be live. An ISR member can
+    // be fenced only if it is the last one, and then it is in the list of fenced brokers.
     for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
         if fenced.is_ok() || partition.isr_nodes.len() > 1 {
             for id in &partition.isr_nodes {
@@ -142,7 +140,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
             (facts.uploads, facts.unlisted_uploads) = uploads::find(&source, &connections, &facts, &sizes).await;
         }
     }
-    // This comes last, because a request that the controller leaves unanswered ends the connection.
+    // This comes last, because a request that times out at the controller closes the connection.
     if facts.partitions().any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len()) {
         facts.adding = match facts.quorum {
             Quorum::Leaderless(_) => Err(Gap::passing("only the quorum's leader knows which replicas are being moved")),
@@ -195,7 +193,7 @@ impl Route {
         }
     }
 
-    /// Returns the connection, what the broker tells about itself, and what its disks hold.
+    /// Connects to the broker, and reads its state and the contents of its disks.
     async fn visit(&self) -> Result<(Connection, Broker, Stored), Unreachable> {
         let connection = self.connect().await?;
         let certificates = match self.credentials.tls() {
@@ -218,7 +216,7 @@ struct Stored {
     sizes: BTreeMap<TopicPartition, i64>,
 }
 
-/// What the brokers have told about themselves.
+/// The collected responses of all brokers.
 #[derive(Default)]
 struct Visits {
     brokers: BTreeMap<i32, Broker>,
@@ -256,7 +254,7 @@ impl Visits {
     }
 
     /// Fetches all topics from the broker that has read most of the metadata log, because one that
-    /// is cut off from the controller would describe the past. Also returns that connection.
+    /// is cut off from the controller would return stale metadata. Also returns that connection.
     async fn newest_metadata(&mut self, quorum: &Quorum) -> Result<(Connection, MetadataResponse), Unreachable> {
         let progress = |id: i32| if let Quorum::Led(leader) = quorum { leader.log_end_offset(id) } else { None };
         let open = self.connections.iter().filter(|(_, connection)| !connection.is_closed());
@@ -292,7 +290,7 @@ async fn disks(connection: &Connection, stored: &mut Stored) -> Known<Vec<Disk>>
     stored.damage = DamageReport::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
     stored.services = service_report::from_fields(&response.unknown_tagged_fields);
     stored.tiers = TierReport::from_fields(&response.unknown_tagged_fields);
-    // Before version 3 a refusal has no error code, and only lists nothing.
+    // Before version 3, a denied request returns an empty list without an error code.
     let is_refused = response.error_code == 0 && response.results.is_empty();
     accepted(if is_refused { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code }, DESCRIBE_CLUSTER)?;
     let mut disks = Vec::new();
@@ -362,14 +360,14 @@ async fn fenced_brokers(source: &Connection) -> Known<Vec<i32>> {
     Ok(response.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id).collect())
 }
 
-/// Asks for topics that the list of all topics lacks. That list silently omits what the user may
-/// not describe, while a request by name is refused.
+/// Checks by name whether ACLs hide any of these topics. A full listing silently omits topics that
+/// the user may not describe, while a request by name is denied.
 async fn none_is_hidden(source: &Connection, names: BTreeSet<String>) -> Known<()> {
     if names.is_empty() {
         return Ok(());
     }
     let topics = names.into_iter().take(BATCH).map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
-    // A version that would create the topics cannot carry this request, so it is not sent.
+    // Versions that always auto-create topics cannot encode this request, so it is not sent.
     let request = MetadataRequest { topics: Some(topics.collect()), allow_auto_topic_creation: false, ..Default::default() };
     let denied = ErrorCode::TopicAuthorizationFailed.code();
     if ask(source, &request).await?.topics.iter().any(|topic| topic.error_code == denied) {
@@ -413,7 +411,7 @@ async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Conne
     values
 }
 
-/// Returns what one broker tells of each topic, in the order of `names`.
+/// Returns each topic's `min.insync.replicas` on one broker, in the order of `names`.
 async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Known<MinIsr>> {
     const KEY: &str = "min.insync.replicas";
     const DYNAMIC_TOPIC_CONFIG: i8 = 1;

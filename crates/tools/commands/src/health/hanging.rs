@@ -22,7 +22,6 @@ use super::request::{BATCH, UNUSED_NAME, accepted, ask};
 /// The default of `transaction.max.timeout.ms`. A producer may still end a younger transaction.
 pub(crate) const OLD_AFTER_MS: i64 = 15 * 60_000;
 
-/// A transaction that is open in a partition.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Open {
     partition: TopicPartition,
@@ -31,7 +30,7 @@ struct Open {
     start_offset: i64,
 }
 
-/// Returns the partition of each hanging transaction, and why there may be more.
+/// Returns the partition of each hanging transaction, and why the list may be incomplete.
 pub(super) async fn find(connections: &BTreeMap<i32, Connection>, facts: &Facts) -> (Vec<TopicPartition>, Option<Gap>) {
     let all = by_topic(facts.partitions().map(|(topic, it)| (it.leader_id, (topic.name.as_str(), it.partition_index))));
     let (mut suspects, gap) = old_transactions(connections, all, facts.now_ms).await;
@@ -42,8 +41,7 @@ pub(super) async fn find(connections: &BTreeMap<i32, Connection>, facts: &Facts)
         Ok(live) => suspects.retain(|open| !live.contains(&(open.producer_id, open.partition.clone()))),
         Err(gap) => return (Vec::new(), Some(gap)),
     }
-    // Records may carry old times, so a suspect may simply have ended before its coordinator was
-    // asked.
+    // Check again: with old timestamps, a normal transaction may have ended in the meantime.
     let again = by_topic(suspects.iter().map(|open| (open.leader, (open.partition.topic.as_str(), open.partition.partition))));
     let (still_open, later_gap) = old_transactions(connections, again, facts.now_ms).await;
     (suspects.intersection(&still_open).map(|open| open.partition.clone()).collect(), gap.or(later_gap))
@@ -144,8 +142,8 @@ async fn latest_offsets(
     Ok(offsets)
 }
 
-/// Returns the producers and partitions in which a coordinator will end a suspect's transaction. It
-/// fails unless every coordinator tells all, because the user may abort what is missing here.
+/// Returns the (producer, partition) pairs whose transaction a coordinator will end. Fails unless
+/// every coordinator responds in full, because the user may abort the ones that are missing.
 async fn coordinated(
     connections: &BTreeMap<i32, Connection>,
     facts: &Facts,

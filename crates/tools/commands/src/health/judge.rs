@@ -1,4 +1,4 @@
-//! Decides from the facts what is wrong with a cluster, and what the operator should do.
+//! The health checks: finds problems in a cluster snapshot, and recommends fixes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ const NEARLY_FULL_PERCENT: i128 = 90;
 const FULL_BELOW_BYTES: i64 = 1 << 30;
 const EXPIRES_SOON_DAYS: i64 = 30;
 const DAY_MS: i64 = 86_400_000;
-/// Kafka's default for each internal topic.
+/// Kafka's default replication factor for internal topics.
 const INTERNAL_REPLICAS: usize = 3;
 
 const RENEW: &str = "renew each; 'ottla certificates DIR' renews those that it has made";
@@ -102,7 +102,7 @@ fn services(facts: &Facts) -> Check {
     check
 }
 
-/// Adds to a check of the quorum why no leader has described it, if none has.
+/// Adds the reason to the quorum check if no leader has described the quorum.
 pub(super) fn require_leader(check: &mut Check, quorum: &Quorum) {
     match quorum {
         Quorum::Led(_) => {}
@@ -137,7 +137,7 @@ fn quorum(facts: &Facts) -> Check {
     check
 }
 
-/// Counts each partition once, under the worst that holds for it.
+/// Checks the partitions. Each is counted once, under its most severe problem.
 fn partitions(facts: &Facts) -> Check {
     let mut check = Check::new("partitions");
     check.skip(facts.unlisted_topics.as_ref());
@@ -190,7 +190,7 @@ fn brokers(ids: &BTreeSet<i32>) -> String {
     }
 }
 
-/// Returns the gap of a check that needs an answer from each broker, if one gives none.
+/// Returns why a check that needs every broker is incomplete, if one did not respond.
 fn absent(facts: &Facts) -> Option<Gap> {
     let mut ids = BTreeSet::new();
     ids.extend(facts.brokers.keys().copied().filter(|id| !facts.answers(*id)));
@@ -257,7 +257,7 @@ fn disks(facts: &Facts) -> Check {
 fn certificates(facts: &Facts) -> Check {
     let mut check = Check::new("certificates");
     let [mut expired, mut expiring] = ["certificate"; 2].map(Items::of);
-    // The owner of each, by its end and subject. Brokers may share a certificate or an authority.
+    // Certificate owners by (expiry, subject). Brokers may share a certificate or a CA.
     let mut owners: BTreeMap<(i64, &str), String> = BTreeMap::new();
     let mut has_tls = false;
     for (id, broker) in &facts.brokers {

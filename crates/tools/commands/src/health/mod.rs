@@ -1,10 +1,10 @@
-//! `ottla health` says on one screen what is wrong with a cluster and what to do, or whether a node
-//! can be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
+//! `ottla health` shows on one screen a cluster's problems and their fixes, or whether a node can
+//! be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
 //!
-//! `gather`, `hanging` and `uploads` ask the cluster for [`facts`]. `judge`, `bucket`, `balance` and
-//! `can_stop` turn these into a [`report`] without any I/O, and `screen` prints it.
+//! `gather`, `hanging` and `uploads` collect a snapshot ([`facts`]). `checks`, `bucket`, `balance`
+//! and `can_stop` turn it into a [`report`] without any I/O, and `screen` prints it.
 //!
-//! Invariant: what the cluster does not tell is reported as not checked, and never as good.
+//! Invariant: anything the cluster does not report is shown as not checked, never as healthy.
 
 mod balance;
 mod bucket;
@@ -36,12 +36,12 @@ use report::{Report, Status};
 pub(crate) use request::LACKS_RIGHT;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// How long a node may take for an answer, unless `--timeout` says otherwise.
+/// The default request timeout per node. `--timeout` overrides it.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The limit of `--wait` without a value.
 const DEFAULT_WAIT: Duration = Duration::from_secs(600);
 /// A voter that was stopped just before this command looks alive until it has been silent for
-/// [`facts::SILENT_AFTER_MS`]. So `--can-stop` trusts only a look that begins this late.
+/// [`facts::SILENT_AFTER_MS`]. So `--can-stop` trusts only a snapshot taken after this delay.
 const SETTLE: Duration = Duration::from_secs(3);
 /// The exit code if no problem was found, but something could not be checked.
 const NOT_CHECKED: Exit = Exit(3);
@@ -64,7 +64,6 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// What the user has asked for.
 struct Question {
     can_stop: Option<i32>,
     /// Zero without `--wait`.
@@ -104,11 +103,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     session.log_to_stderr();
     let runtime = runtime()?;
     let report = runtime.block_on(answer(session, &config, &question));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     let report = report?;
     match print(session, &report) {
-        // Other tools succeed when their reader is gone. Here success would say "healthy".
+        // Other tools exit with 0 on a closed pipe, but here that would mean "healthy".
         Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),
         printed => printed?,
     }
@@ -119,7 +118,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     })
 }
 
-/// Looks at the cluster until waiting cannot improve the report, or the time is over.
+/// Polls the cluster until waiting cannot improve the report, or `--wait` expires.
 async fn answer(session: &mut Session, config: &ClientConfig, question: &Question) -> anyhow::Result<Report> {
     let began = Instant::now();
     let mut told = "";
@@ -149,12 +148,12 @@ async fn answer(session: &mut Session, config: &ClientConfig, question: &Questio
             session.warn(format_args!("waiting: {obstacle}"));
             told = kind;
         }
-        // A large cluster takes longer to answer, and is asked less often.
+        // A large cluster responds more slowly, so poll it less often.
         sleep(look.elapsed().clamp(Duration::from_millis(500), Duration::from_secs(5)).min(left)).await;
     }
 }
 
-/// Looks at the cluster once, and returns what `--output json` prints.
+/// Checks the cluster once, and returns what `--output json` prints.
 pub(crate) async fn look(config: &ClientConfig) -> anyhow::Result<serde_json::Value> {
     let report = match gather::facts(&config.clone().with_call_timeout(ANSWER_WITHIN), ANSWER_WITHIN, true).await? {
         Ok(facts) => judge::cluster(&facts),

@@ -1,4 +1,4 @@
-//! The result of one look at a cluster: its checks, their findings, and their form in JSON.
+//! A health report: its checks, their findings, and their JSON form.
 
 use std::fmt::{self, Display};
 
@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use super::facts::Gap;
 
-/// How many items of a finding the JSON names.
+/// The maximum number of items per finding in JSON.
 const KEPT_ITEMS: usize = 100;
 
 /// The check whose warnings never count as problems. Leaders are uneven after every restart, and a
 /// script that waits between two restarts must not stop for that.
 pub(super) const BALANCE: &str = "balance";
 
-/// From the best to the worst.
+/// The status of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Status {
     /// There is nothing to check, such as certificates without TLS.
@@ -58,14 +58,14 @@ impl Report {
         }
     }
 
-    /// Returns the kind and the text of the first thing that `--wait` waits for.
+    /// Returns the kind and message of the first issue that `--wait` is waiting on.
     pub(super) fn obstacle(&self) -> Option<(&'static str, &str)> {
         let problem = self.checks.iter().flat_map(|check| &check.findings).find(|finding| finding.severity == Status::Problem);
         let gap = self.checks.iter().flat_map(|check| &check.gaps).find(|gap| gap.may_pass);
         problem.map(|it| (it.kind, it.message.as_str())).or(gap.map(|it| ("notChecked", it.reason.as_str())))
     }
 
-    /// Returns whether there is a problem that no waiting removes.
+    /// Returns whether there is a problem that waiting cannot fix.
     pub(super) fn is_final(&self) -> bool {
         self.checks.iter().flat_map(|check| &check.findings).any(|finding| finding.is_lasting)
     }
@@ -81,10 +81,10 @@ impl Report {
     }
 }
 
-/// One subject, such as the disks.
+/// The result of one health check, such as that of the disks.
 pub(super) struct Check {
     pub(super) name: &'static str,
-    /// What holds if there are no findings and no gaps.
+    /// The summary to show if everything was checked and nothing was found.
     pub(super) summary: String,
     pub(super) applies: bool,
     /// The worst come first.
@@ -92,15 +92,15 @@ pub(super) struct Check {
     pub(super) gaps: Vec<Gap>,
 }
 
-/// One kind of trouble, with all that have it.
+/// One kind of problem, with the affected items.
 pub(super) struct Finding {
     pub(super) severity: Status,
-    /// A name for programs.
+    /// A machine-readable identifier.
     pub(super) kind: &'static str,
     pub(super) message: String,
     pub(super) advice: String,
     pub(super) items: Items,
-    /// Whether it would hold even if all nodes ran and all replicas were in sync.
+    /// Whether it would persist even if all nodes ran and all replicas were in sync.
     is_lasting: bool,
 }
 
@@ -136,15 +136,14 @@ impl Check {
         }
     }
 
-    /// Notes that no waiting removes the findings so far.
+    /// Marks the findings so far as ones that waiting cannot fix.
     pub(super) fn mark_lasting(&mut self) {
         for finding in &mut self.findings {
             finding.is_lasting = true;
         }
     }
 
-    /// Notes that a part was not checked. Many brokers or topics usually fail alike, so only the
-    /// first reasons are kept.
+    /// Records why a part was not checked. Keeps only the first reasons, since most are alike.
     pub(super) fn skip(&mut self, gap: Option<&Gap>) {
         if let Some(gap) = gap.filter(|gap| self.gaps.len() < 3 && !self.gaps.contains(gap)) {
             self.gaps.push(gap.clone());
@@ -173,7 +172,7 @@ impl Finding {
     }
 }
 
-/// Counts things, and keeps the names of the first ones.
+/// The number of affected items, and the names of the first few.
 pub(super) struct Items {
     noun: &'static str,
     pub(super) count: usize,

@@ -11,15 +11,14 @@ use ottla_wire::protocol::messages::describe_configs_response::DescribeConfigsRe
 
 use super::facts::{Gap, Known};
 
-/// The largest number of topics or partitions in one request, so that a node of any size can answer
-/// in time.
+/// The maximum number of topics or partitions per request, so that any node responds in time.
 pub(super) const BATCH: usize = 5_000;
 
 /// A name that no topic and no transaction is expected to have. Only a user who may describe all
 /// names learns that it does not exist.
 pub(super) const UNUSED_NAME: &str = "ottla-health-unused-name";
 
-/// The beginning of each reason that only an ACL can remove.
+/// The prefix of every reason that is a missing permission.
 pub(crate) const LACKS_RIGHT: &str = "this user lacks";
 
 pub(super) async fn ask<R: Request>(connection: &Connection, request: &R) -> Known<R::Response> {
@@ -32,7 +31,7 @@ pub(super) async fn ask<R: Request>(connection: &Connection, request: &R) -> Kno
     })
 }
 
-/// Checks an error code of a response. `right` is what the request needs.
+/// Checks a response's error code. `right` is the permission that the request needs.
 pub(super) fn accepted(code: i16, right: &str) -> Known<()> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),

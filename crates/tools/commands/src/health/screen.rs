@@ -11,17 +11,17 @@ const STATUS_COLUMNS: usize = 9;
 
 /// How much of each check is shown.
 struct Detail {
-    /// The number of findings and gaps.
+    /// The maximum number of findings and not-checked reasons.
     entries: usize,
     /// The number of findings that get their advice.
     advised: usize,
-    /// The number of lines of each text.
+    /// The maximum number of lines per message.
     lines: usize,
 }
 
 const ALL: usize = usize::MAX;
 const WHOLE: Detail = Detail { entries: ALL, advised: ALL, lines: ALL };
-/// Each is shorter than the one before it. The last takes at most two lines for a check.
+/// Decreasing levels of detail. The last takes at most two lines per check.
 const SHORTER: [Detail; 4] = [
     Detail { entries: ALL, advised: 1, lines: 2 },
     Detail { entries: ALL, advised: 1, lines: 1 },

@@ -1,4 +1,4 @@
-//! Asks how far the uploads of tiered partitions have come. It needs only Kafka's protocol.
+//! Reads the upload progress of tiered partitions, using only Kafka's protocol.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use super::request::{BATCH, accepted, ask, topic_configs};
 /// ListOffsets' timestamps for the local start, the highest remote offset, and the end.
 const PLACES: [i64; 3] = [-4, -5, -1];
 
-/// Returns the partitions that are uploaded, and why there may be more. `sizes` has the bytes on
-/// each broker's disks.
+/// Returns the upload state of tiered partitions, and why the list may be incomplete. `sizes` has
+/// the bytes on each broker's disks.
 pub(super) async fn find(
     source: &Connection,
     connections: &BTreeMap<i32, Connection>,

@@ -1,8 +1,8 @@
-//! What can stand at the cursor, and how each shell's script is told.
+//! Completion candidates, and their output format for each shell's script.
 //!
-//! An answer begins with a line that says its kind; then each offer has a line. Invariant: a name
-//! reaches the command line as text. This file quotes it for bash; the other shells quote it
-//! themselves. A name with a control character is never offered.
+//! The first output line is the kind of result, followed by one line per candidate. Invariant: a
+//! name reaches the command line as literal text. This file quotes it for bash; the other shells
+//! quote it themselves. A name with a control character is never offered.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -12,13 +12,13 @@ use ottla_wire::common::inert;
 use super::cache::can_be_offered;
 use super::line::{End, Line, Shell};
 
-/// The value of bash's `COMP_TYPE` when it only lists the offers, as after a second Tab.
+/// The value of bash's `COMP_TYPE` when it only lists the candidates, as after a second Tab.
 const BASH_LISTS: &str = "63";
 
 pub(super) struct Offer {
     pub(super) text: String,
     pub(super) help: String,
-    /// Whether the word goes on after the text, as after `retention.ms=`.
+    /// Whether no space follows the completion, as after `retention.ms=`.
     pub(super) is_open: bool,
 }
 
@@ -44,8 +44,7 @@ pub(super) enum Offers {
 }
 
 pub(super) struct Answer<'a> {
-    /// The end of the word at the cursor, which an offer replaces. The rest stays, such as the
-    /// earlier items of a list.
+    /// The part of the current word that a candidate replaces, such as the last item of a list.
     pub(super) typed: &'a str,
     pub(super) offers: Offers,
 }
@@ -54,7 +53,7 @@ impl Answer<'_> {
     pub(super) fn write(self, out: &mut dyn Write, shell: Shell, line: &Line, variables: &BTreeMap<String, String>) -> io::Result<()> {
         let typed = self.typed;
         let kept = line.last.strip_suffix(typed).unwrap_or_default();
-        // Zsh finds the end of what stays by counting its last character from the cursor.
+        // Zsh finds the kept prefix by counting its last character back from the cursor.
         let separator = kept.chars().next_back().filter(|_| shell == Shell::Zsh);
         let place = separator.map(|last| format!(" {} {last}", 1 + typed.matches(last).count())).unwrap_or_default();
         let mut offers = match self.offers {
@@ -62,9 +61,9 @@ impl Answer<'_> {
             Offers::Folders => return writeln!(out, "folders{place}"),
             Offers::Names(offers) => offers,
         };
-        // Internal topics would only be in the way until the user types their first character.
+        // Hide internal topics until the user has typed a character.
         offers.retain(|offer| can_be_offered(&offer.text) && !(typed.is_empty() && offer.text.starts_with("__")));
-        // Zsh and fish choose among the offers by the user's own rules.
+        // Zsh and fish filter the candidates by the user's own matching rules.
         if matches!(shell, Shell::Bash | Shell::PowerShell) {
             offers.retain(|offer| offer.text.starts_with(typed));
         }
@@ -109,7 +108,7 @@ impl Answer<'_> {
 fn for_bash(word: &str, line: &Line, rest: &str) -> String {
     let mut text = word.strip_suffix('\\').filter(|_| line.end == End::Escape).unwrap_or(word).to_owned();
     if line.quote == Some('"') {
-        // Bash would take a typed `!` and the text after it for a command from its history.
+        // Bash would treat `!` and the text after it as history expansion.
         text = text.replace('!', r#""\!""#);
     }
     for letter in rest.chars() {
@@ -122,7 +121,7 @@ fn for_bash(word: &str, line: &Line, rest: &str) -> String {
             _ => text.push(letter),
         }
     }
-    // Bash takes a quote at either end of the text for the one that opens or closes the word.
+    // Bash treats a quote at either end of the text as opening or closing the word.
     if let Some(quote) = line.quote {
         if text.ends_with(quote) {
             text.push(quote);

@@ -1,4 +1,4 @@
-//! Limits how long a completion waits for names, and remembers them for when the cluster is away.
+//! Limits how long completion waits for names, and caches them for when the cluster is down.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,18 +11,17 @@ use ottla_cli::session::Session;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::inert;
 
-/// The longest wait for a cluster whose recent names are known.
+/// The timeout when recent names are cached.
 const BRIEFLY: Duration = Duration::from_millis(500);
-/// The longest wait otherwise. TLS and a login to a distant cluster take about ten round trips.
+/// The timeout without recent cached names. TLS and SASL take about ten round trips.
 pub(super) const PATIENTLY: Duration = Duration::from_secs(2);
-/// Names that are younger than this are not requested again, so pressing the key twice causes only
-/// one request.
+/// Names younger than this are not fetched again, so a double Tab sends only one request.
 const FRESH_MS: i64 = 10_000;
 const RECENT_MS: i64 = 300_000;
 /// A name of more bytes is not offered, because a shell would need seconds to quote it.
 const LONGEST: usize = 1000;
 
-/// Returns whether a name can stand on a line of an answer, and on the user's command line.
+/// Returns whether a name is safe to print as a completion and insert into a command line.
 pub(super) fn can_be_offered(name: &str) -> bool {
     !name.is_empty() && name.len() <= LONGEST && !name.contains(inert::is_obeyed)
 }
@@ -35,8 +34,7 @@ pub(super) fn within<T: Send + 'static>(limit: Duration, work: Box<dyn FnOnce() 
     receiver.recv_timeout(limit).ok().flatten()
 }
 
-/// Returns fresh names from the cache, or else those from `ask`, or else old ones. `question` says
-/// which names they are, and of which cluster.
+/// Returns fresh cached names, else those from `ask`, else stale ones. `question` is the cache key.
 pub(super) fn names(session: &Session, question: &str, ask: Box<dyn FnOnce() -> Option<Vec<String>> + Send>) -> Vec<String> {
     let cache = Cache::of(session, question);
     let limit = match cache.as_ref().and_then(Cache::age_ms) {

@@ -1,6 +1,6 @@
 //! Finds out which command a line calls, and which flags and operands it has so far.
 //!
-//! Unlike the parser of the commands, this one accepts half a line and skips what it does not know.
+//! Unlike the real argument parser, this one accepts a partial line and skips unknown arguments.
 
 use std::collections::BTreeMap;
 
@@ -23,10 +23,10 @@ pub(super) struct Call {
     /// The word after `ottla` for the tool or command that does the work.
     pub(super) program: String,
     pub(super) command: Command,
-    /// The ids and values of the flags. An operand that names a topic or an entity counts as its flag.
+    /// Flag ids and values. An operand that names a topic or an entity counts as its flag.
     flags: Vec<(String, String)>,
     pub(super) operands: Vec<String>,
-    /// The flag that takes the next word, and whether it must.
+    /// The flag that awaits a value, and whether the value is required.
     pub(super) pending: Option<(Arg, bool)>,
     /// Whether `--` has ended the flags.
     pub(super) has_only_operands: bool,
@@ -80,7 +80,7 @@ impl Call {
                 return call.of_short(short);
             }
         }
-        // The line can still become either form, unless it has a flag of one letter.
+        // The line can still become a short or a Kafka-style command, unless it has a short flag.
         let has_letter = words.iter().any(|word| word.len() == 2 && word.starts_with('-'));
         let call = if has_letter { Call::walk(session, tool.noun(), shorts[0].command(), words) } else { kafkas };
         Call { verbs: if call.operands.is_empty() { shorts } else { Vec::new() }, has_local_broker: true, ..call }
@@ -180,7 +180,7 @@ impl Call {
         self.value(flag).map(str::to_owned).or_else(of_topic)
     }
 
-    /// Returns the address of the cluster that has the names for the cursor.
+    /// Returns the connection settings of the cluster to query for the word at the cursor.
     pub(super) fn address(&self) -> Address {
         // What `ottla copy` writes may be in another cluster.
         let is_written = self.program == "copy" && (self.has("from-file") || (self.pending.is_none() && !self.operands.is_empty()));

@@ -1,7 +1,7 @@
-//! Asks the cluster or the schema registry that a line addresses for names.
+//! Fetches names to complete from the cluster or schema registry that the command line selects.
 //!
-//! Invariant: only requests that read are sent. If the line names an address or a login that cannot
-//! be resolved, nobody is asked, and least of all the default cluster.
+//! Invariant: only read requests are sent. If the line's address or credentials cannot be resolved,
+//! nothing is queried, in particular not the default cluster.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,12 +25,12 @@ use crate::schemas;
 pub(super) enum Names {
     Topics,
     TopicIds,
-    /// Those of one topic.
+    /// The partitions of one topic.
     Partitions,
-    /// Those of one kind, or all.
+    /// The groups of one type, or of all types.
     Groups(Option<group_tools::Kind>),
     Brokers,
-    /// Those of one broker.
+    /// The loggers of one broker.
     Loggers,
     Voters,
     VoterDirectories,
@@ -43,7 +43,7 @@ pub(super) enum Names {
     TransactionalIds,
 }
 
-/// What a line says about where to connect, and as which user.
+/// The connection and authentication settings on the command line.
 pub(super) struct Address {
     /// The flags by the names that most tools have for them, with their values.
     flags: Vec<(&'static str, String)>,
@@ -67,7 +67,7 @@ impl Address {
         Address { flags, variables, has_local_broker }
     }
 
-    /// Returns a session that cannot ask the user, and the flags as a tool would read them.
+    /// Returns a session that cannot prompt, and the flags as a tool would read them.
     fn read(self) -> Option<(Session, Options)> {
         let command = args::command("complete", "").args(args::connection_args()).args(schema_registry::args());
         let command =
@@ -75,7 +75,7 @@ impl Address {
         let mut words = Vec::new();
         for (name, value) in &self.flags {
             let arg = command.get_arguments().find(|arg| arg.get_id() == *name)?;
-            // Reading a pipe would take away what the command is to read.
+            // Reading a pipe would consume the input that the command needs.
             let is_unreadable = arg.get_value_hint() == ValueHint::FilePath && !Path::new(value).is_file();
             if value.is_empty() || value.contains(UNKNOWN) || is_unreadable {
                 return None;
@@ -167,7 +167,7 @@ async fn ask(admin: &Admin, names: Names, owner: String) -> Option<Vec<String>> 
             let is_id = matches!(names, Names::Voters);
             voters.map(|voter| if is_id { voter.replica_id.to_string() } else { voter.replica_directory_id.to_string() }).collect()
         }
-        // A user may have the right to only some of these requests.
+        // The user may have permission for only some of these requests.
         Names::Users | Names::Principals | Names::AclHosts => {
             let acls = admin.describe_acls(&AclBindingFilter::ANY).await.unwrap_or_default().into_iter().map(|acl| acl.entry);
             if matches!(names, Names::AclHosts) {

@@ -1,8 +1,7 @@
-//! Says what kind of value each flag and operand takes.
+//! Maps each flag and operand to the kind of value to complete.
 //!
-//! Invariant: every argument is decided here, if only as [`Kind::Free`]. Most are decided by the
-//! name of their value, so a new flag that takes a `TOPIC` needs no entry. A test fails for an
-//! argument that [`of`] does not know.
+//! Invariant: every argument has a kind, if only [`Kind::Free`]; a test checks this for [`of`].
+//! Most kinds follow from the value name, so a new flag that takes a `TOPIC` needs no entry.
 
 use clap::{Arg, ValueHint};
 use ottla_admin_tools::group_tools;
@@ -13,7 +12,7 @@ use super::cluster::Names;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
-    /// A number, a pattern or a new name, which only the user knows.
+    /// A number, a pattern or a new name, which cannot be completed.
     Free,
     Files,
     Folders,
@@ -47,7 +46,7 @@ pub(super) enum Kind {
     Pairs(Pairs),
     States(group_tools::Kind),
     Operations,
-    /// What a short command allows or denies, and to whom.
+    /// ACL operations, and the roles `produce` and `consume`, for the short commands.
     OperationsAndRoles,
     AclUsers {
         or_resource_types: bool,
@@ -75,10 +74,10 @@ pub(super) enum Pairs {
     Mechanisms,
 }
 
-/// The names of values that are always the user's own number or text.
+/// The value names that take free-form input and have no completions.
 const FREE_VALUES: &str = "BYTES CONDITION DAYS DURATION FILTER HMAC KEY MB MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT RECORDS RECORDS/S REGEX REGEXES SECONDS TEMPLATE TEXT TIME";
 
-/// Further arguments of that kind.
+/// Other arguments that take free-form input and have no completions.
 const FREE_ARGUMENTS: &str = "accept-loss add-topic before-offset cluster-id coordinator-epoch delegation-token group-instance-id initial-controllers \
     key-message key-schema-id listen listeners max-messages message-send-max-retries messages metrics nodes num-cluster-nodes \
     num-headers num-records partition-size-limit-per-response producer-epoch producer-id repeating-keys replica-assignment \
@@ -117,7 +116,7 @@ pub(super) fn of(program: &str, arg: &Arg) -> Option<Kind> {
         .or_else(|| of_value(program, value))
 }
 
-/// Decides the arguments whose name means something else in other programs.
+/// Returns the kind for arguments whose meaning depends on the program.
 fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
     Some(match (program, name) {
         ("certificates", "user" | "revoke") => Kind::CertifiedUsers,

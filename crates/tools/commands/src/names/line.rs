@@ -9,12 +9,11 @@ use std::str::Chars;
 
 /// Stands for a part of a word that only the shell could resolve. No argument can contain it.
 pub(super) const UNKNOWN: char = '\0';
-/// The scripts export each variable that the line mentions under this prefix, because it may be
-/// private to the shell.
+/// The prefix under which the scripts export the line's variables, which may be shell-local.
 const EXPORTED: &str = "OTTLA_COMPLETE_VARIABLE_";
 /// The scripts put this between the items of a variable that is a list.
 const BETWEEN_ITEMS: char = '\x1f';
-/// The variables of one line may add this many bytes to it. Further ones are unknown.
+/// The maximum bytes that variable expansion may add to a line. Further variables are unknown.
 const MOST_EXPANDED: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,14 +51,14 @@ pub(super) struct Line {
     pub(super) end: End,
 }
 
-/// What stands directly before the cursor.
+/// The syntax element directly before the cursor.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum End {
     #[default]
     Text,
     /// An escape character that still lacks the character after it.
     Escape,
-    /// A variable, whose name more letters would change.
+    /// A variable name, which further characters would extend.
     Variable,
     /// The file after `<` or `>`.
     Redirection,

@@ -1,11 +1,11 @@
-//! `ottla complete SHELL` answers the Tab key. The shell's script ([`crate::generate`]) passes the
-//! line up to the cursor in `OTTLA_COMPLETE_LINE`.
+//! `ottla complete SHELL` implements tab completion. The shell's script ([`crate::generate`])
+//! passes the line up to the cursor in `OTTLA_COMPLETE_LINE`.
 //!
 //! `line` splits it into words, and `call` finds the command and the argument at the cursor. `kinds`
 //! says what that argument takes, `offers` finds the values, and `answer` prints them for the shell.
 //! `ottla complete kinds` lists every argument with its kind.
 //!
-//! Invariant: this prints no errors, asks no question, runs nothing that is on the line, and changes
+//! Invariant: this prints no errors, never prompts, runs nothing that is on the line, and changes
 //! nothing but caches. Invariant: every wait for a cluster has a limit (`cache`).
 
 mod answer;
@@ -121,7 +121,7 @@ fn at_cursor<'a>(session: &Session, mut call: Call, mut typed: &'a str) -> Optio
     if let Offers::Names(offers) = &mut answer.offers
         && answer.typed == typed
     {
-        // The command would take a group that is called `--all-groups` for that flag.
+        // The command would parse a group named `--all-groups` as that flag.
         offers.retain(|offer| call.has_only_operands || !offer.text.starts_with('-'));
     }
     Some(answer)

@@ -18,13 +18,13 @@ use super::kinds::{self, Kind, Pairs};
 use super::properties;
 use crate::{schemas, short};
 
-/// Returns the answer for a value that is a list, of which only the last item is completed.
+/// Completes the last item of a comma-separated list.
 pub(super) fn in_list<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, value: &'a str) -> Option<Answer<'a>> {
     // A value in brackets has commas of its own, as in `cleanup.policy=[compact,delete]`.
     let end = value.rfind("=[").filter(|at| !value[*at..].contains(']')).unwrap_or(value.len());
     let (earlier, item) = value.split_at(value[..end].rfind(',').map_or(0, |comma| comma + 1));
     let mut answer = match kind {
-        // A shell would take the whole list for one path.
+        // A shell would treat the whole list as one path.
         Kind::Files if !earlier.is_empty() => Answer { typed: item, offers: Offers::Names(paths(item, &[""])) },
         _ => of_kind(session, call, kind, arg, item)?,
     };
@@ -37,8 +37,7 @@ pub(super) fn in_list<'a>(session: &Session, call: &Call, kind: Kind, arg: Optio
     Some(answer)
 }
 
-/// Returns the answer for a value of which `typed` is the beginning, or `None` if it needs a cluster
-/// and the line addresses none.
+/// Completes the prefix `typed`. Returns `None` if that needs a cluster and the line selects none.
 pub(super) fn of_kind<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, mut typed: &'a str) -> Option<Answer<'a>> {
     let of_cluster = |names: Names, owner: &str| cluster::names(session, call.address(), names, owner);
     let of_registry = |subject: Option<&str>| cluster::of_registry(session, call.address(), call.program == "schemas", subject);
@@ -137,7 +136,7 @@ fn names_of(session: &Session, call: &Call, pairs: Pairs) -> Vec<Offer> {
     }
 }
 
-/// Returns the addresses that the profiles have under this property, except those with a login.
+/// Returns the profiles' addresses under this property, except those that contain credentials.
 fn addresses(session: &Session, property: &str) -> Vec<String> {
     let profiles = Profiles::load(session).unwrap_or_default().profiles;
     let lists = profiles.values().filter_map(|entry| entry.properties.get(property)).filter(|list| !list.contains('@'));

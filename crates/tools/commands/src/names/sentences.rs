@@ -51,7 +51,7 @@ pub(super) fn read(short: &Short, words: &[String], flags: &mut Vec<(String, Str
     None
 }
 
-/// Returns what follows words such as `topic orders group`.
+/// Returns the kind of operand that follows ACL resource words such as `topic orders group`.
 fn resource<'a>(mut words: impl Iterator<Item = &'a str>) -> Kind {
     while let Some(word) = words.next() {
         let kind = match resource_type(word) {

@@ -1,5 +1,4 @@
-//! `ottla quickstart --nodes 3` shows what a cluster is for: a node is killed while records flow, and
-//! nothing is lost.
+//! `ottla quickstart --nodes 3` demonstrates failover: a node is killed and no record is lost.
 
 use std::io::Write;
 use std::path::Path;
@@ -37,7 +36,7 @@ const PRODUCE: Step = Step {
         "500",
         "--command-property",
         "acks=all",
-        // The tour goes on writing meanwhile, which would leave a progress bar on the screen.
+        // The demo keeps printing meanwhile, which would garble a progress bar.
         "--quiet",
     ],
     input: "",
@@ -99,7 +98,7 @@ fn kill(id_file: &Path) -> anyhow::Result<()> {
     Ok(rustix::process::kill_process(id, rustix::process::Signal::KILL)?)
 }
 
-/// Waits until no partition lacks a replica.
+/// Waits until no partition is under-replicated.
 fn wait_until_whole(servers: &str) -> anyhow::Result<()> {
     loop {
         let output = tool(&["topics", "describe", "--under-replicated-partitions"], servers)?.output()?;

@@ -26,7 +26,6 @@ use ottla_wire::common::inert::shell_word;
 
 /// A command of the tour.
 struct Step {
-    /// The text that explains the command.
     about: &'static str,
     /// The words after `ottla`.
     words: &'static [&'static str],
@@ -86,7 +85,7 @@ const STEPS: &[Step] = &[
     Step { about: "Count them by side:", words: &["sql", "SELECT side, COUNT(*) AS trades FROM trades GROUP BY side"], input: "" },
 ];
 
-/// The variables that would send a step to another cluster or service than the tour's.
+/// The variables that would redirect a step away from the demo's own cluster or services.
 const OTHER_CLUSTERS: [&str; 3] = ["KAFKA_PROFILE", "KAFKA_SCHEMA_REGISTRY_URL", "KSQL_URL"];
 
 const CONSOLE: &str = "The web console shows the same topics, records and group. Open this link:";
@@ -158,7 +157,6 @@ fn show(session: &mut Session, typed: &str) -> std::io::Result<()> {
 /// The largest width of a line, which fits every terminal.
 const COLUMNS: usize = 79;
 
-/// Wraps text into lines of this width.
 fn wrapped(text: &str) -> String {
     joined(text.split(' ').map(str::to_owned), "\n")
 }
@@ -201,7 +199,7 @@ fn joined(parts: impl IntoIterator<Item = String>, newline: &str) -> String {
     text
 }
 
-/// Returns a call of this executable that reaches nothing but these brokers.
+/// Returns a command that runs this executable against these brokers only.
 fn tool(words: &[&str], servers: &str) -> anyhow::Result<Process> {
     let mut tool = Process::new(std::env::current_exe().context("cannot find this executable")?);
     tool.args(words).env("KAFKA_BOOTSTRAP_SERVERS", servers);
@@ -211,7 +209,7 @@ fn tool(words: &[&str], servers: &str) -> anyhow::Result<Process> {
     Ok(tool)
 }
 
-/// Starts a command with this executable, gives it its input, and does not wait for its end.
+/// Spawns a step and writes its input, without waiting for it to exit.
 fn start(step: &Step, servers: &str) -> anyhow::Result<Child> {
     let mut child = tool(step.words, servers)?
         .stdin(if step.input.is_empty() { Stdio::null() } else { Stdio::piped() })
@@ -238,7 +236,6 @@ struct Broker {
     /// Its standard output, which has a line for the broker and then one for each service.
     said: BufReader<ChildStdout>,
     address: String,
-    /// The directory with the data.
     data: PathBuf,
 }
 
@@ -251,8 +248,7 @@ impl Broker {
             .args(["serve", "--until-stdin-ends"])
             .args(if words.contains(&"--config") { &[] } else { TEMPORARY })
             .args(words)
-            // Without KAFKA_LOG the broker logs only warnings, so that users see the output of the
-            // tools.
+            // Log only warnings by default, so that the tools' output stays visible.
             .env("KAFKA_LOG", std::env::var_os("KAFKA_LOG").unwrap_or_else(|| "warn".into()))
             // The pipe closes even if the tour is killed while it waits for Enter.
             .stdin(Stdio::piped())

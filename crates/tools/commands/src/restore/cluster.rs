@@ -36,7 +36,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         found => found?,
     };
     let cluster_id = cluster_id(options, target, &found)?;
-    // All voters must come to the same salts.
+    // Seed from the cluster id, so that all voters generate the same SCRAM salts.
     let mut random = Random::new(cluster_id.halves().0.cast_unsigned());
     let users = options.values("add-scram").into_iter().map(|user| Ok(VersionedRecord::new(scram::parse(user, &mut random)?, 0)));
     let users = users.collect::<Result<Vec<_>, Failure>>()?;
@@ -79,7 +79,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
     if found == Found::Whole(plan.cluster_id.clone()) && !is_new {
         install::remove_marks(&dirs)?;
     } else {
-        // A directory that cannot be written shows before the bucket changes its owner.
+        // Detect an unwritable directory before taking ownership of the bucket.
         let claim = Claim::new(&dirs, &plan.cluster_id)?;
         if is_new && !is_copy {
             plan = plan.save(store).await?;
@@ -113,7 +113,7 @@ fn cluster_id(options: &Options, target: &Target, found: &Found) -> Result<Uuid,
         (None, _) if target.is_part && !options.has("dry-run") => {
             Err(Usage(format!("the restored cluster needs a new --cluster-id; {HOW}")))
         }
-        // A copy must not get the id of a restore that has taken the bucket.
+        // A copy must not reuse the cluster id of a restore that owns the bucket.
         (None, _) if options.has("of-cluster") || options.has("read-only") => Ok(new),
         (None, Found::Unfinished(id) | Found::Whole(id)) => Ok(id.parse().unwrap_or(new)),
         (None, _) => Ok(new),
@@ -148,7 +148,7 @@ async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -
     Ok(())
 }
 
-/// Refuses the properties of a broker that would delete what the old cluster has kept.
+/// Rejects broker retention settings that would delete records that the old cluster retained.
 fn check_retention(options: &Options, plan: &Plan, target: &Target) -> anyhow::Result<()> {
     let (Some(file), Some(retention)) = (options.value("config")?, &plan.retention) else { return Ok(()) };
     let missing = retention.missing_in(&target.properties);

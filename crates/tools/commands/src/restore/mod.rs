@@ -1,7 +1,6 @@
 //! `ottla restore` brings back a cluster, or one deleted topic, from its bucket.
 //!
-//! Invariant: all that can be checked is checked before anything changes, and nothing is overwritten
-//! but what an interrupted restore has written.
+//! Invariant: validation precedes all changes; only an interrupted restore's files are overwritten.
 
 mod cluster;
 mod nodes;
@@ -109,7 +108,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     })
 }
 
-/// A dry run has time to read everything, and a restore must not take longer for a larger tiered topic.
+/// Chooses how much to read: everything in a dry run, while a restore must not take longer for a
+/// larger tiered topic.
 fn reading(options: &Options) -> Reading {
     if options.has("dry-run") { Reading::All } else { Reading::Least }
 }

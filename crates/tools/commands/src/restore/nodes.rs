@@ -12,20 +12,20 @@ use ottla_tiered_storage::backup::install::{Node, Quorum};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
-/// As many as `ottla serve --nodes` starts.
+/// The same limit as in `ottla serve --nodes`.
 const MAX_NODES: i32 = 9;
 const OF_QUORUM: [&str; 3] = ["standalone", "initial-controllers", "no-initial-controllers"];
 /// The settings after `rsm.config.` that name a store: ottla's, Aiven's and `LocalTieredStorage`'s.
 const STORE_SETTINGS: [&str; 3] = ["storage.url", "storage.backend.class", "dir"];
 
 pub(super) struct Target {
-    /// A dry run may have none.
+    /// The nodes to restore. A dry run may have none.
     pub(super) nodes: Vec<Node>,
-    /// `None` for the brokers of the old cluster.
+    /// The new broker ids, or `None` to keep those of the old cluster.
     pub(super) brokers: Option<BTreeSet<i32>>,
     /// Whether the cluster may have nodes that other runs restore.
     pub(super) is_part: bool,
-    /// Those of `--config`.
+    /// The properties of `--config`.
     pub(super) properties: BTreeMap<String, String>,
 }
 
@@ -62,8 +62,7 @@ impl Target {
         Ok(Target { brokers: Some(nodes.iter().map(|node| node.id).collect()), nodes, is_part: false, properties })
     }
 
-    /// Returns whether a broker must start with `--remote`, because its properties do not enable
-    /// tiered storage or name no store.
+    /// Returns whether a broker needs `--remote`, because its properties lack tiering or a store.
     pub(super) fn needs_remote_flag(&self) -> bool {
         let is_enabled = self.properties.get("remote.log.storage.system.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
         let prefix = self.properties.get("remote.log.storage.manager.impl.prefix").map_or("rsm.config.", |prefix| prefix.trim());
@@ -99,7 +98,7 @@ fn sole_voter(id: i32) -> Quorum {
     }]))
 }
 
-/// Returns the nodes where `ottla serve --nodes` looks for them.
+/// Returns nodes with the directory layout that `ottla serve --nodes` expects.
 fn local_cluster(dir: &Path, count: i32) -> anyhow::Result<Vec<Node>> {
     if !(2..=MAX_NODES).contains(&count) {
         return Err(Usage(format!("--nodes {count}: expected 2 to {MAX_NODES}")).into());

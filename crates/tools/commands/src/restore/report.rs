@@ -1,4 +1,4 @@
-//! Says what a restore brings back and what it cannot, in the same form for a dry run.
+//! Reports what a restore recovers and what it cannot. A dry run prints the same report.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};

@@ -23,7 +23,7 @@ use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, MetadataRequest
 use super::report::Report;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// How long the brokers may take to hear of the topic.
+/// How long to wait for the new topic's metadata to reach the brokers.
 const METADATA_PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, store: &Store, name: &str) -> anyhow::Result<Exit> {
@@ -38,7 +38,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     if plan.partitions.iter().all(|partition| partition.is_only_local) {
         return Err(Failure::new(format!("{name} was neither tiered nor compacted, so the bucket has none of its records")).into());
     }
-    // A second run comes to the same replicas, so it finds the logs that the first one has built.
+    // Sort, so that a rerun picks the same replicas and reuses the logs already built.
     cluster.brokers.shared_sort_by_key(|broker| broker.id);
     let brokers = cluster.brokers.iter().map(|broker| UsableBroker { id: broker.id, rack: broker.rack.clone(), fenced: false });
     let factor = topic.replication_factor.min(i16::try_from(cluster.brokers.len()).unwrap_or(i16::MAX));
@@ -64,7 +64,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     new.configs.insert(Commit::CONFIG.to_owned(), commit.to_text());
     create(admin, &new, false).await?;
     let ids: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
-    // If they take longer, the commits fail and say so.
+    // After a timeout, the offset commits fail and report it.
     let _ = tokio::time::timeout(METADATA_PATIENCE, until_known(admin, &ids, name)).await;
     let failures = commit_offsets(admin, &plan).await;
     let exit = if failures.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
@@ -99,7 +99,7 @@ async fn create(admin: &Admin, topic: &NewTopic, validate_only: bool) -> anyhow:
     Ok(())
 }
 
-/// Has the future leaders build their logs, and waits as long as they are at work.
+/// Makes the future leaders build their logs, and waits while they are working.
 async fn prepare(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &NewTopic) -> anyhow::Result<Commit> {
     let (topic_id, leader_epoch) = (topic.id, plan.partitions.iter().map(|partition| partition.leader_epoch).max().unwrap_or_default());
     let mut waiting: BTreeMap<i32, Prepare> = BTreeMap::new();
@@ -128,7 +128,7 @@ async fn prepare(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &Ne
     }
 }
 
-/// Returns when the brokers that answer know the topic, because a coordinator takes no offset before.
+/// Waits until the responding brokers know the topic, because coordinators reject commits before.
 async fn until_known(admin: &Admin, brokers: &[i32], name: &str) {
     let topic = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() };
@@ -139,7 +139,7 @@ async fn until_known(admin: &Admin, brokers: &[i32], name: &str) {
     }
 }
 
-/// Returns a line for each group that has not taken its offsets, as one with members does not.
+/// Commits the groups' offsets. Returns a message for each failure, such as a non-empty group.
 async fn commit_offsets(admin: &Admin, plan: &TopicPlan) -> Vec<String> {
     let mut failures = Vec::new();
     for (group, offsets) in &plan.offsets {

@@ -23,7 +23,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     let new_file = file::read(session, options, path)?;
     let old_files = names.iter().map(|name| file::read(session, options, name)).collect::<anyhow::Result<Vec<_>>>()?;
     let all: Vec<&SchemaFile> = old_files.iter().chain([&new_file]).collect();
-    // With folders of their own for the earlier files, `--include` means just what it says.
+    // With `--against-include`, the `--include` directories are used exactly as given.
     let (old_flag, others) = if options.has("against-include") { ("against-include", &[][..]) } else { ("include", &all[..]) };
     let new_side = load(options, "include", path, &new_file, others)?;
     file::check_as_new(&new_side.schema, path)?;
@@ -59,7 +59,7 @@ fn load(options: &Options, flag: &str, path: &str, file: &SchemaFile, others: &[
     file::check_not_empty(&side.schema, path).map(|()| side)
 }
 
-/// A change in a file that both versions import cannot be seen. Returns a sentence that says so.
+/// Returns a warning if both versions import the same file, whose changes cannot be detected.
 fn check_apart(shared: Vec<SharedFile>, new: &str, old: &str) -> Result<Option<String>, Usage> {
     for SharedFile { path, twin } in &shared {
         if let Some(twin) = twin {

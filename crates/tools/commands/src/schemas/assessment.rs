@@ -1,5 +1,5 @@
-//! Finds out, without a change, whether a registry would take a file as the next version of a
-//! subject. The registry gives the verdict, and the local rules explain it.
+//! Checks, read-only, whether a registry would accept a file as the next version of a subject. The
+//! registry decides, and the local compatibility rules explain why.
 
 use ottla_cli::exit::Failure;
 use ottla_schema::compatibility::{Level, Policy};
@@ -18,22 +18,22 @@ pub(super) enum Verdict {
     /// The subject has the schema as this version.
     Registered(i32),
     Incompatible,
-    /// Nothing breaks, but the subject is in this mode, in which it takes no new version.
+    /// Compatible, but the subject's mode does not allow new versions.
     Closed(String),
-    /// Nothing breaks by the local rules, but the registry lacks imports and so cannot be asked.
+    /// Compatible by the local rules, but the registry lacks the imports and cannot confirm it.
     Unconfirmed,
 }
 
 pub(super) struct Assessment {
     pub(super) verdict: Verdict,
-    /// The level that has decided.
+    /// The compatibility level that determined the result.
     pub(super) level: Level,
     pub(super) breaks: Vec<Break>,
-    /// The registry's own reasons for a refusal.
+    /// The registry's own reasons for a rejection.
     pub(super) messages: Vec<String>,
     /// The subjects that would get a version for an import.
     pub(super) new_imports: Vec<String>,
-    /// Only a new version that breaks nothing has any.
+    /// Set only for a compatible new version.
     pub(super) warnings: Warnings,
 }
 
@@ -45,7 +45,7 @@ impl Assessment {
     }
 }
 
-/// A file that is meant for a subject.
+/// A schema file to register under a subject.
 pub(super) struct Candidate<'a> {
     pub(super) registry: &'a Registry,
     pub(super) subject: &'a str,
@@ -55,7 +55,7 @@ pub(super) struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    /// `versions` are those of the subject. The file must meet `demanded` besides the subject's level.
+    /// Checks the file against the subject's `versions`, under its level and also `demanded`.
     pub(super) async fn assess(&self, versions: &[i32], demanded: Option<Level>) -> anyhow::Result<Assessment> {
         let Candidate { registry, subject, path, schema, normalize } = *self;
         let (own_level, policy) = rules(registry, subject).await?;
@@ -107,7 +107,7 @@ impl Candidate<'_> {
         Ok(result)
     }
 
-    /// Searches the versions that the levels name, and the latest one for its rules.
+    /// Collects warnings from the versions that the levels cover, and from the latest one's rules.
     async fn warn(&self, warnings: &mut Warnings, versions: &[i32], levels: [Option<Level>; 2], policy: Policy) -> Result<(), SerdesError> {
         let new = Named { name: self.path, schema: &*self.schema.parsed };
         for (age, &number) in versions.iter().rev().enumerate() {
@@ -157,7 +157,7 @@ pub(super) async fn rules(registry: &Registry, subject: &str) -> anyhow::Result<
     Ok((level.ok_or_else(|| Failure::new(format!("{} returned no known compatibility level for '{subject}'", registry.url())))?, policy))
 }
 
-/// Holds a schema against the versions that the level names, the latest first.
+/// Compares a schema with the versions that the compatibility level covers, latest first.
 async fn compare(
     registry: &Registry,
     subject: &str,

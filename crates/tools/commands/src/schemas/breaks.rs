@@ -1,4 +1,4 @@
-//! Says which field breaks whom: the consumers of which schema cannot read the records of which.
+//! Explains incompatibilities: which field keeps which reader schema from reading which writer.
 
 use std::io::{self, Write};
 
@@ -24,13 +24,13 @@ pub(super) struct Break {
     causes: Vec<Incompatibility>,
 }
 
-/// Returns those of the earlier versions, oldest first, that a level holds a new one against.
+/// Returns the earlier versions, oldest first, that a compatibility level checks against.
 pub(super) fn compared<T>(level: Level, earlier: &[T]) -> &[T] {
     let count = if level.is_transitive() { earlier.len() } else { usize::from(level != Level::None) };
     &earlier[earlier.len().saturating_sub(count)..]
 }
 
-/// Returns what breaks in the directions that the level protects.
+/// Returns the incompatibilities in the directions that the level requires.
 pub(super) fn between(old: Named<'_>, new: Named<'_>, level: Level, policy: Policy) -> Result<Vec<Break>, SchemaError> {
     let mut breaks = Vec::new();
     for (is_protected, is_backward, reader, writer) in [(level.is_backward(), true, new, old), (level.is_forward(), false, old, new)] {

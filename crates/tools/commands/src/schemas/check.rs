@@ -25,7 +25,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     let subject = subject.ok_or_else(|| Usage::new("check needs --subject SUBJECT, or --against FILE"))?;
     let (schema, _) = file::load(session, options, registry, subject, path).await?;
     let versions = registry::numbers(registry, subject, false).await?;
-    // A registry calls every schema compatible with a subject that it does not have.
+    // A registry reports any schema as compatible with an unknown subject.
     if versions.is_empty() && !options.has("allow-new") {
         let mut failure = registry::unknown_subject(registry, subject).await;
         failure.message.push_str(" (--allow-new accepts that)");
@@ -38,7 +38,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     conclude(session, options, Named { name: path, schema: &*schema.parsed }, Some(subject), &target, &assessment)
 }
 
-/// Prints an error, and returns an exit code that cannot be taken for a verdict.
+/// Prints an error, and returns an exit code distinct from those of compatibility results.
 pub(super) fn failed(session: &mut Session, error: &anyhow::Error) -> Exit {
     match session.report(error) {
         Exit::FAILURE if error.is::<InvalidFile>() => INVALID_FILE,
@@ -47,7 +47,7 @@ pub(super) fn failed(session: &mut Session, error: &anyhow::Error) -> Exit {
     }
 }
 
-/// Returns whether `--strict` refuses a file.
+/// Returns whether `--strict` rejects a file.
 pub(super) fn is_harmful(options: &Options, assessment: &Assessment) -> bool {
     options.has("strict") && !assessment.warnings.is_empty()
 }
@@ -57,7 +57,7 @@ pub(super) fn print_warnings(session: &mut Session, warnings: &Warnings) {
     warnings.lines().for_each(|line| session.warn(format_args!("warning: {line}")));
 }
 
-/// Prints an assessment and returns its exit code. `target` names what the file was held against.
+/// Prints an assessment and returns its exit code. `target` names what the file was compared with.
 pub(super) fn conclude(
     session: &mut Session,
     options: &Options,
@@ -100,7 +100,7 @@ pub(super) fn conclude(
         print(session, &sentence, exit, assessment).map_err(anyhow::Error::from)
     };
     match printed.and_then(|()| Ok(session.out.flush()?)) {
-        // The exit code is the verdict, even if the reader of the pipe is gone.
+        // The exit code must report the result, even if the pipe was closed.
         Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),
         printed => printed?,
     }

@@ -1,4 +1,4 @@
-//! What `ottla schemas` decides, for the console.
+//! The logic of `ottla schemas` without its I/O, for the console.
 
 use ottla_serdes::internal::{LocalSchema, Registry, Version};
 
@@ -7,14 +7,14 @@ use super::{breaks, delete, diff, registry};
 
 /// What a registry would do with a new schema.
 pub enum SchemaVerdict {
-    /// It holds the warnings.
+    /// The schema would be accepted, with these warnings.
     Accepted(Vec<String>),
     /// The subject has the schema as this version.
     Registered(i32),
     Refused(Vec<String>),
 }
 
-/// Holds a schema against a subject, as `check` does.
+/// Checks a schema against a subject, as `ottla schemas check` does.
 pub async fn assess_schema(registry: &Registry, subject: &str, schema: &LocalSchema) -> anyhow::Result<SchemaVerdict> {
     let versions = registry::numbers(registry, subject, false).await?;
     let assessment = Candidate { registry, subject, path: "the new schema", schema, normalize: false }.assess(&versions, None).await?;
@@ -39,7 +39,7 @@ pub async fn schema_diff(registry: &Registry, subject: &str, old: i32, new: i32)
     diff::lines(registry, subject, old, new).await
 }
 
-/// Returns what a soft deletion means for each version, or why it is refused.
+/// Returns what a soft deletion means for each version, or why it is rejected.
 pub async fn schema_deletion(registry: &Registry, subject: &str, version: Option<i32>) -> anyhow::Result<Vec<String>> {
     delete::consequences(registry, subject, version.map(Version::Number)).await
 }

@@ -1,7 +1,6 @@
-//! `ottla schemas delete` hides a subject or a version, and with `--permanent` destroys what is
-//! hidden already.
+//! `ottla schemas delete` soft-deletes a subject or a version; `--permanent` then hard-deletes it.
 //!
-//! Invariant: one call never takes both steps, because the registry keeps them apart on purpose.
+//! Invariant: one call never does both, because the registry separates the two steps on purpose.
 
 use std::io::Write;
 
@@ -15,7 +14,6 @@ use serde_json::{Value, json};
 use super::options;
 use super::registry::{existing_numbers, fetch, named, numbers, offered};
 
-/// A version that is about to be deleted.
 struct Doomed {
     /// The name under which the registry keeps the subject. The user may have typed an alias.
     subject: String,
@@ -53,7 +51,7 @@ pub(super) async fn run(
         }
         match version {
             Some(_) => registry.delete_version(subject, chosen[0], permanent).await?,
-            // The user has agreed to these versions, and not to one that came during the question.
+            // The user confirmed these versions, not one registered during the prompt.
             None if numbers(registry, subject, permanent).await? != chosen => {
                 return Err(Failure::new(format!("'{subject}' has changed in the meantime, so nothing was deleted"))
                     .advise("try again")
@@ -80,7 +78,7 @@ pub(super) async fn run(
     Ok(Exit::SUCCESS)
 }
 
-/// Returns what a soft deletion means for each version, or why it is refused.
+/// Returns what a soft deletion means for each version, or why it is rejected.
 pub(super) async fn consequences(registry: &Registry, subject: &str, version: Option<Version>) -> anyhow::Result<Vec<String>> {
     let mut lines = Vec::new();
     for number in choose(registry, subject, version, false).await? {
@@ -89,8 +87,8 @@ pub(super) async fn consequences(registry: &Registry, subject: &str, version: Op
     Ok(lines)
 }
 
-/// Asks before something is lost for good. A script needs `--yes`, also in the compatible mode,
-/// because Kafka has no such tool to imitate.
+/// Prompts before a permanent loss. Scripts need `--yes` even in compatibility mode, because Kafka
+/// has no equivalent tool.
 pub(super) fn confirm_destruction(session: &mut Session, options: &Options, question: &str) -> anyhow::Result<bool> {
     if session.compat() && !options.has("yes") {
         return Err(Failure::new("confirmation required; add --yes").into());
@@ -121,7 +119,7 @@ async fn choose(registry: &Registry, subject: &str, version: Option<Version>, pe
     Err(failure.advise("delete without --permanent first").into())
 }
 
-/// Finds out what the deletion of a version means, and refuses one to which a schema refers.
+/// Determines the effect of deleting a version, and rejects it if another schema references it.
 async fn examine(registry: &Registry, subject: &str, number: i32, permanent: bool, with_subject: bool) -> anyhow::Result<Doomed> {
     let version = Version::Number(number);
     let schema = registry.version(subject, version, permanent).await?;

@@ -16,7 +16,7 @@ use super::{options, registry};
 #[error("{0}")]
 pub(super) struct InvalidFile(pub(super) String);
 
-/// Reads a file, and says which format it has if that is a guess.
+/// Reads a schema file, and prints its format if that was guessed.
 pub(super) fn read(session: &mut Session, options: &Options, path: &str) -> anyhow::Result<SchemaFile> {
     let stated = options.value("format")?.and_then(|name| SchemaType::from_name(&name.to_ascii_uppercase()));
     let file = SchemaFile::read(Path::new(path), stated).map_err(|error| InvalidFile(error.to_string()))?;
@@ -41,7 +41,7 @@ pub(super) async fn load(
     if is_context(subject) {
         return Err(Usage(format!("'{subject}' is a context; add the name of the subject, as in :.staging:orders-value")).into());
     }
-    // A registry refuses these names when it registers, but not when it checks.
+    // A registry rejects these names when it registers, but not when it checks.
     if is_reserved(subject) {
         return Err(Usage(format!("'{}' is not a valid subject name", subject.escape_debug())).into());
     }

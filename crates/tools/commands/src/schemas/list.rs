@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 
 use super::registry::{existing_numbers, found, numbers, offered, summary};
 
-/// The number of requests that are under way at once.
 const AT_ONCE: usize = 8;
 
 /// A subject, one of its versions, and whether that is soft deleted.
@@ -75,7 +74,7 @@ async fn entry(registry: Registry, (subject, version, is_deleted): Row) -> anyho
     let mut entry = match offered(read(&registry, &subject, version, is_deleted).await) {
         Ok(Some(Some(schema))) => summary(&schema),
         Ok(Some(None)) => return Ok(None),
-        // The user may not read it, or its name fits in no path. That must not hide the rest.
+        // The subject is denied or its name is invalid in a URL path. Still list the others.
         Ok(None) | Err(SerdesError::Config(_)) => json!({"subject": null, "version": null, "id": null, "guid": null, "schemaType": null}),
         Err(error) => return Err(error.into()),
     };

@@ -1,8 +1,8 @@
 //! `ottla schemas` reads and changes any Schema Registry, and checks a file against it.
 //!
 //! `options` defines the actions, and `registry` finds the registry and its subjects. `check` and
-//! `register` get a verdict from `assessment`, which `breaks` explains field by field, and
-//! `against` gets one from files. `warnings` has what is wrong although the verdict is good.
+//! `register` test compatibility with `assessment`, which `breaks` explains field by field;
+//! `against` compares local files. `warnings` finds compatible but harmful changes.
 //!
 //! Invariant: a file is called compatible with a subject only if the registry has said so.
 
@@ -43,7 +43,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return ottla_cli::help::help(session, command(), options.typed());
     }
     if options.has("version") {
-        // Users may take this flag for the version of a subject.
+        // Users may mistake this flag for the version of a subject.
         if !options.stray().is_empty() {
             return Err(Usage::new("pass the version after the subject, without --version: 'ottla schemas show orders-value 2'").into());
         }
@@ -78,7 +78,7 @@ fn online(session: &mut Session, options: &Options, action: &str, operands: &[&s
 
 async fn act(session: &mut Session, options: &Options, registry: &Registry, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
     let (first, second) = (operands.first().copied(), operands.get(1).copied());
-    // The operands that an action needs are there.
+    // The number of operands was already validated.
     match action {
         "show" => show::run(session, options, registry, first, second).await,
         "register" => register::run(session, options, registry, operands[0]).await,

@@ -148,7 +148,7 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
     Ok((action.name, operands))
 }
 
-/// Says what to type if `config` or `mode` has got a level or a mode in the wrong way.
+/// Returns a usage hint if a level or mode was passed to `config` or `mode` without its flag.
 pub(super) fn misplaced_setting(words: &[String]) -> Option<Usage> {
     let words: Vec<&str> = words.iter().flat_map(|word| word.splitn(2, '=')).collect();
     let typed = words.iter().copied().find(|word| ACTIONS.iter().any(|action| action.name == *word));

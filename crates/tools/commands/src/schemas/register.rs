@@ -1,4 +1,4 @@
-//! `ottla schemas register FILE` adds a file to a subject, and its imports to subjects of their own.
+//! `ottla schemas register FILE` adds a file to a subject, and each import to its own subject.
 
 use std::io::Write;
 

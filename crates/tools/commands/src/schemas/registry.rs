@@ -1,4 +1,4 @@
-//! Finds the registry of a call and the versions of its subjects, and explains what it lacks.
+//! Resolves the schema registry, looks up subject versions, and explains not-found errors.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(
     Ok((schema_registry::require(session, options, &own)?, true))
 }
 
-/// Returns `None` if the registry lacks what was asked for.
+/// Maps a not-found error to `None`.
 pub(super) fn found<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
     match answer {
         Err(error) if error.is_not_found() => Ok(None),
@@ -33,7 +33,7 @@ pub(super) fn found<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, Serd
     }
 }
 
-/// Returns `None` if the registry does not offer a call, or not to this user.
+/// Maps an unsupported or denied registry call to `None`.
 pub(super) fn offered<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
     match answer {
         Err(SerdesError::Registry { status: 403..=405 | 501, .. } | SerdesError::Protocol(_)) => Ok(None),
@@ -41,7 +41,7 @@ pub(super) fn offered<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, Se
     }
 }
 
-/// Returns the numbers of a subject's versions in ascending order, and none for an unknown subject.
+/// Returns a subject's version numbers in ascending order, or none for an unknown subject.
 pub(super) async fn numbers(registry: &Registry, subject: &str, deleted: bool) -> Result<Vec<i32>, SerdesError> {
     let mut numbers = found(registry.versions(subject, deleted).await)?.unwrap_or_default();
     numbers.sort_unstable();
@@ -76,7 +76,7 @@ pub(super) async fn unknown_subject(registry: &Registry, subject: &str) -> Failu
 pub(super) async fn similar_subject(registry: &Registry, subject: &str) -> Option<String> {
     let subjects = registry.subjects(None, false).await.ok()?;
     let others = || subjects.iter().map(String::as_str).filter(|other| *other != subject);
-    // Users often type the topic for the subject of its values.
+    // Users often type `TOPIC` instead of `TOPIC-value`.
     let of_topic = others().find(|other| other.strip_suffix("-value") == Some(subject));
     of_topic.or_else(|| suggest::closest(subject, others())).map(str::to_owned)
 }

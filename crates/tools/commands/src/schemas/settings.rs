@@ -31,7 +31,7 @@ pub(super) async fn config(session: &mut Session, options: &Options, registry: &
     } else if options.has("reset")
         && let Some(Value::Object(settings)) = own.take()
     {
-        // Rules and metadata go with the level, and users may have no other copy of them.
+        // Rules and metadata are deleted with the level, and users may have no other copy.
         session.announce("This removes", settings.iter().map(|(name, value)| format!("{name}={}", plain(value))))?;
         let question = "Remove these settings?";
         let is_only_level = settings.keys().all(|name| name == LEVEL);
@@ -88,7 +88,7 @@ fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result
     }
 }
 
-/// Refuses a mistyped subject or an alias, for which a registry would store settings all the same.
+/// Rejects a mistyped subject or an alias, for which a registry would still store settings.
 async fn check_subject(options: &Options, registry: &Registry, subject: Option<&str>, has_settings: bool) -> anyhow::Result<()> {
     if let Some(name) = subject.filter(|_| options.has("level") || options.has("set"))
         && let Some(target) = registry.alias(name).await?
@@ -104,7 +104,7 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
     Ok(())
 }
 
-/// Refuses an import among other schemas, whose ids and numbers the imported ones may need.
+/// Rejects IMPORT mode if schemas exist, because their ids and versions could collide.
 async fn check_empty(registry: &Registry, scope: Option<&str>) -> anyhow::Result<()> {
     let prefix = match scope {
         None => registry.url().context().filter(|context| context == GLOBAL_CONTEXT).map(|context| prefix_of_context(&context)),

@@ -1,5 +1,5 @@
 //! `ottla schemas show` prints one schema. A pipe gets only the stored text, which is a valid file.
-//! Rules and metadata are no part of that text, so a notice names them.
+//! Rules and metadata are not part of that text, so a notice names them.
 
 use std::io::Write;
 

@@ -42,8 +42,8 @@ impl Warnings {
         }
     }
 
-    /// Adds the fields that escape a rule of the latest version, which the new one inherits. `others`
-    /// has its `ruleSet` and its `metadata`.
+    /// Warns about fields that a rule inherited from the latest version no longer covers. `others`
+    /// has that version's `ruleSet` and `metadata`.
     pub(super) fn compare_tags(&mut self, old: Named<'_>, others: &Map<String, Value>, new: Named<'_>) {
         let rules: Vec<Rule<'_>> = Rule::all(others).filter(|rule| rule.is_enabled() && rule.tags().next().is_some()).collect();
         if !rules.is_empty() {
@@ -52,7 +52,8 @@ impl Warnings {
         }
     }
 
-    /// A search that fails must neither pass for a clean result nor change the registry's verdict.
+    /// Records a failed analysis, which must neither look clean nor change the compatibility
+    /// result.
     pub(super) fn not_checked(&mut self, cause: impl Display) {
         self.add_gap(format!("it was not searched for harmful changes: {cause}"));
     }
@@ -63,7 +64,7 @@ impl Warnings {
         self.0.push(Warning { hazard, comparison: None });
     }
 
-    /// A change that harms in both directions, or against several versions, is named once.
+    /// Adds hazards, each only once even if found in both directions or against several versions.
     fn add(&mut self, found: Result<Vec<Hazard>, SchemaError>, comparison: Option<(Direction, String, String)>) {
         let mut found = match found {
             Ok(found) => found,
@@ -122,7 +123,7 @@ fn dropped_tags(before: &Tags, after: &Tags, rules: &[Rule<'_>], old: &str) -> V
         let Some(rule) = rules.iter().find(|rule| rule.tags().any(|own| own == tag.as_str())) else { continue };
         let loss = match after.get(field) {
             Some(tags) if !tags.contains(tag) => "has lost it",
-            // The field may live on under another name.
+            // The field may have been renamed.
             None if !added.is_empty() && !added_tags.contains(tag) => "is gone, and no new field has it",
             _ => continue,
         };
@@ -138,7 +139,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the fields that escape the rule. A name that ends in `!` has the tag.
+    /// Returns the fields that the rule no longer covers. A name that ends in `!` has the tag.
     fn escaped(old: &[&str], new: &[&str], others: &Value) -> Vec<String> {
         let [old, new] = [old, new].map(|names| {
             let field = |name: &&str| {

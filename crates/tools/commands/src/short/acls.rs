@@ -12,7 +12,7 @@ use super::sentence::Sentence;
 
 /// The types of resources, which are also the tool's flags for them.
 pub(crate) const RESOURCE_TYPES: [&str; 6] = ["topic", "group", "cluster", "transactional-id", "delegation-token", "user-principal"];
-/// The words for all that a producer or a consumer needs, each with the tool's flag.
+/// The shorthands for all producer or consumer permissions, each with its `kafka-acls` flag.
 pub(crate) const ROLES: [(&str, &str); 2] = [("produce", "producer"), ("consume", "consumer")];
 
 const HEADING: &str = "Who and what";
@@ -119,12 +119,12 @@ fn rule(sentence: &mut Sentence, side: &str) -> Result<(), Usage> {
             }
         }
     }
-    // The tool would allow every operation.
+    // Without an operation, `kafka-acls` would default to all.
     if !sentence.has_any(&["operation", "producer", "consumer"]) {
         return Err(Usage::new("OPERATIONS is missing after the user, such as read, write or all"));
     }
     for host in sentence.take("host") {
-        // Brokers compare the text, so a name or `::1` would match no client.
+        // Brokers compare hosts as strings, so a host name or `::1` would match no client.
         let text = match host.parse() {
             Ok(address) => host_text(address),
             Err(_) if host == "*" || Network::parse(&host).is_ok() => host,
@@ -194,7 +194,7 @@ fn resources(sentence: &mut Sentence) -> Result<(), Usage> {
         sentence.add(type_, name);
     }
     if !sentence.take("prefixed").is_empty() {
-        // The tool leaves the cluster out of such a call.
+        // `kafka-acls` ignores the cluster resource with a prefixed pattern.
         if sentence.has_any(&["cluster", "idempotent"]) {
             return Err(Usage::new("--prefixed does not apply to the cluster; use a separate command for it"));
         }

@@ -90,7 +90,7 @@ pub(super) const UNSET: Short = Short {
 /// takes it. Returns `None` if no name follows, because the type or a flag says it all.
 fn entity_type(sentence: &mut Sentence) -> Result<Option<(&'static str, &'static str)>, Usage> {
     let word = sentence.peek().unwrap_or_default();
-    // The flags with a name come first in the list, so `brokers` is not `broker-defaults`.
+    // Flags that take a name come first, so `brokers` does not match `broker-defaults`.
     let Some((flag, type_)) = TYPE_FLAGS.into_iter().find(|(flag, type_)| word == *flag || word == *type_) else {
         let flags = TYPE_FLAGS.map(|(flag, _)| flag);
         let choices = "topic, broker, group, user or client, as in 'ottla configs get topic orders'";
@@ -112,7 +112,7 @@ fn entity_type(sentence: &mut Sentence) -> Result<Option<(&'static str, &'static
 fn one_entity(sentence: &mut Sentence) -> Result<(), Usage> {
     let Some((flag, type_)) = entity_type(sentence)? else { return Ok(()) };
     let name = sentence.operand("NAME")?;
-    // Users and clients need not exist, so the first config would become the name of one.
+    // Any user or client name is valid, so the first config would be parsed as the name.
     if let Some(config) = name.split('=').next().filter(|config| names_of(type_).contains(config)) {
         return Err(Usage(format!("the name of the {flag} is missing before {config}")));
     }

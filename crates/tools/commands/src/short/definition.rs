@@ -1,4 +1,4 @@
-//! What defines a short command, and the clap definition that follows from it.
+//! The definition of a short command, from which its clap definition is built.
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
@@ -10,13 +10,13 @@ use super::sentence::Sentence;
 
 /// A short command, such as `ottla topics create` or `ottla consume`.
 pub(crate) struct Short {
-    /// The word after `ottla`, and then its other spellings.
+    /// The word after `ottla`, followed by its aliases.
     pub(crate) nouns: &'static [&'static str],
     /// The word after the noun, and then its other spellings. It is empty if the noun has no verbs.
     /// The first verb of a noun in the table is meant if the user types none.
     pub(crate) verbs: &'static [&'static str],
     pub(crate) about: &'static str,
-    /// The words without a flag, in order.
+    /// The positional arguments, in order.
     pub(crate) operands: &'static [Operand],
     /// The tool that does the work.
     pub(crate) tool: &'static Tool,
@@ -28,13 +28,13 @@ pub(crate) struct Short {
     pub(super) own_flags: fn() -> Vec<Arg>,
     /// Flags of one letter, besides [`LETTERS`].
     pub(super) letters: &'static [(char, &'static str)],
-    /// The words after the verb, each with the words of the tool that mean the same, if any do.
+    /// Example arguments, each with the equivalent arguments of Kafka's tool, if any.
     pub(super) examples: &'static [(&'static str, &'static str)],
     /// Turns the operands and the own flags into flags of the tool.
     pub(super) translate: fn(&mut Sentence) -> Result<(), Usage>,
 }
 
-/// A word without a flag.
+/// A positional argument.
 pub(crate) struct Operand {
     pub(crate) names: Names,
     /// How the usage shows it: in brackets if it is optional, and with dots if it may be repeated.
@@ -49,7 +49,6 @@ pub(crate) enum Names {
     /// A topic that does not exist yet.
     NewTopic,
     File,
-    /// A consumer group.
     Group,
     /// A flag of [`ottla_admin_tools::configs::TYPE_FLAGS`] without its dashes. No entity follows a type that
     /// ends in `-defaults`.
@@ -70,13 +69,12 @@ pub(crate) enum Names {
 
 /// Flags of a tool, by their ids or by their headings in its help.
 pub(super) enum Flags {
-    /// These, and those for the connection and the output.
+    /// Only these flags, plus the connection and output flags.
     Only(&'static [&'static str]),
     All,
 }
 
-/// The flags of one letter that all short commands have, if their tool has the flag and the command
-/// has no other use for the letter.
+/// The default short flags, used if the tool has the long flag and the letter is still free.
 const LETTERS: [(char, &str); 8] = [
     ('b', "bootstrap-server"),
     ('X', "command-property"),
@@ -117,7 +115,7 @@ impl Short {
         });
         let inherited = tool.get_arguments().filter(|arg| own.iter().all(|own| own.get_id() != arg.get_id()));
         let mut inherited: Vec<Arg> = inherited.map(|arg| arg.clone().hide(arg.is_hide_set() || !self.takes(arg))).collect();
-        // The help begins with what is special about this command.
+        // List the command-specific flags first in the help.
         inherited.shared_sort_by_key(|arg| matches!(arg.get_help_heading(), Some("Connection" | "General")));
         let flags = own.iter().cloned().chain(inherited).map(|arg| {
             let shared = LETTERS.iter().filter(|(letter, _)| self.letters.iter().all(|(taken, _)| taken != letter));
@@ -164,7 +162,7 @@ pub(super) fn verbs_overview(shorts: &[&Short]) -> Command {
 const LOCAL_DEFAULT: &str =
     "Brokers to connect to. Defaults to those from --command-config, a profile or KAFKA_BOOTSTRAP_SERVERS, or else to localhost:9092";
 
-/// Removes a beginning such as "With --create: " from the help of a flag, because the verb says it.
+/// Strips a prefix like "With --create: " from a flag's help, because the verb implies it.
 fn without_action(arg: Arg) -> Arg {
     const ACTIONS: [&str; 5] = ["With --alter", "With --create", "With --describe", "With --list", "With --reset-offsets"];
     let shortened = |help: &StyledStr| {

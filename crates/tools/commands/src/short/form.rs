@@ -1,8 +1,8 @@
 //! Decides whether a command line is a short command or one of Kafka's tools, because `topics`,
 //! `groups`, `configs` and `acls` are both.
 //!
-//! Invariant: a line that the tool can run is the tool's, whatever stray words it has. Such a line
-//! has one of the tool's actions, such as `--list`.
+//! Invariant: a line with a valid Kafka-style action, such as `--list`, runs Kafka's tool, whatever
+//! non-option arguments it has.
 
 use clap::Arg;
 use ottla_cli::args::{Options, listed};
@@ -19,7 +19,7 @@ pub(super) enum Form {
     Kafkas(&'static Tool),
 }
 
-/// Returns the form of the words after a noun. `shorts` are the commands of that noun.
+/// Classifies the arguments after a noun as short or Kafka-style. `shorts` are the noun's commands.
 pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> Result<Form, Usage> {
     let Some(tool) = TOOLS.iter().find(|tool| tool.noun() == shorts[0].nouns[0]) else { return Ok(Form::Short(shorts[0], false)) };
     let command = (tool.command)();
@@ -27,7 +27,7 @@ pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> R
     let has = |flag: &str| as_kafkas.as_ref().is_some_and(|options| !options.occurrences(&[flag]).is_empty());
     let given = || command.get_arguments().filter(|arg| arg.get_long().is_some_and(has)).map(Arg::get_help_heading);
     let has_action = given().any(|heading| heading == Some("Actions"));
-    // The other actions fail unless a flag says what they are about.
+    // The other actions need a flag that selects their target.
     let works_alone = has("list") || (has("describe") && tool.noun() == "topics");
     let has_subject = given().any(|heading| !matches!(heading, Some("Actions" | "Connection" | "General")));
     // The tool reads `-v` as `--version`, but a verb may have that letter for another flag.
@@ -37,7 +37,7 @@ pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> R
     if (has("version") && !is_verbose) || (has_action && (works_alone || has_subject)) {
         return Ok(Form::Kafkas(tool));
     }
-    // Flags may stand before the verb, and only the verb's definition says which take a value.
+    // Flags may precede the verb, and only the verb's definition says which take a value.
     let mut first_operand = words.first().filter(|word| !word.starts_with('-')).cloned();
     let mut mistaken = None;
     for &short in shorts.iter().filter(|short| is_typed(short)) {

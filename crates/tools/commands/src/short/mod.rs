@@ -76,7 +76,7 @@ fn run_short(session: &mut Session, short: &Short, has_verb: bool, words: &[Stri
     tool::run(short.tool, session, &options)
 }
 
-/// Returns the options of the tool for those that the user has typed.
+/// Translates a short command's options into those of the underlying tool.
 fn translate(short: &Short, typed: &Options, has_verb: bool) -> Result<Options, Usage> {
     let (command, own) = ((short.tool.command)(), (short.own_flags)());
     let is_own = |arg: &clap::Arg| own.iter().any(|own| own.get_id() == arg.get_id());
@@ -92,7 +92,7 @@ fn translate(short: &Short, typed: &Options, has_verb: bool) -> Result<Options, 
     if let Some(action) = short.action {
         sentence.set(action);
     }
-    // The tool reads those of the own flags that were not translated.
+    // The tool itself reads the short command's extra flags that were not translated.
     let unknown: Vec<clap::Arg> = own.into_iter().filter(|own| command.get_arguments().all(|arg| arg.get_id() != own.get_id())).collect();
     typed.translated(command.args(unknown), sentence.into_words()?)
 }

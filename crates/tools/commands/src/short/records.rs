@@ -94,7 +94,7 @@ fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
         return Err(Usage::new("-f means --follow here; write a template after --format"));
     }
     sentence.check_topics(Some("ottla consume --include"))?;
-    // The tool would read without a limit, and a group would commit all of it.
+    // With a negative count the tool would read without a limit, and a group would commit it all.
     if sentence.values("max-messages").iter().any(|count| count.starts_with('-')) {
         return Err(Usage::new("-n cannot be negative; for the last records use --tail N"));
     }
@@ -115,9 +115,10 @@ fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
     start(sentence)
 }
 
-/// Translates where to start, which is the first record unless a flag or a property names a place.
+/// Translates the start position. It defaults to the first record unless a flag or property sets
+/// it.
 fn start(sentence: &mut Sentence) -> Result<(), Usage> {
-    // The tool refuses a mix of the flag's two names.
+    // The tool rejects a mix of the flag's two names.
     let properties = if sentence.has("consumer-property") { "consumer-property" } else { "command-property" };
     let has_reset = sentence.values(properties).iter().any(|property| property.starts_with("auto.offset.reset="));
     let other = ["from-beginning", "from", "tail"].into_iter().find(|other| sentence.has(other));

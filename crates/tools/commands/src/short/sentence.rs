@@ -1,4 +1,4 @@
-//! A short command line on its way to the words of a tool.
+//! A short command's arguments while they are translated into the flags of a Kafka tool.
 
 use std::collections::VecDeque;
 
@@ -50,7 +50,6 @@ impl Sentence {
         }
     }
 
-    /// Takes all operands that are left.
     pub(super) fn operands(&mut self, what: &str) -> Result<Vec<String>, Usage> {
         (0..self.operands.len()).map(|_| self.operand(what)).collect()
     }

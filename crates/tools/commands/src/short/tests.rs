@@ -8,7 +8,7 @@ fn words(line: &str) -> Vec<String> {
     line.split(' ').filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// Returns the tool's flags for the words after `ottla`, or `None` if the line is Kafka's.
+/// Translates the arguments after `ottla` to the tool's flags, or `None` for a Kafka-style line.
 fn flags(line: &[String]) -> Result<Option<Vec<String>>, Usage> {
     let (shorts, words) = (of_noun(&line[0]), &line[1..]);
     let Form::Short(short, has_verb) = form::of(&shorts, words, false)? else { return Ok(None) };

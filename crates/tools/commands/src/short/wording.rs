@@ -1,5 +1,4 @@
-//! The phrases of the tools' messages that speak of Kafka's form, each in the words of the short
-//! commands.
+//! Replacements that make the tools' messages name short commands instead of Kafka-style flags.
 
 pub(super) const WORDING: &[(&str, &str)] = &[
     ("kafka-topics --create --topic ", "ottla topics create "),

@@ -1,5 +1,4 @@
-//! Runs the balancer's rounds: looks at the cluster, sends what the balancer asks for, and tells the
-//! user.
+//! Runs the balancer loop: reads the cluster state, executes the actions, and reports progress.
 //!
 //! Invariant: a move is marked and throttled before it begins, and until it has ended.
 
@@ -35,8 +34,8 @@ use crate::moves::summary;
 
 const BUSY_PAUSE: Duration = Timers::BUSY_PAUSE;
 
-/// How often a single run repeats a round once copies are under way. A broker that dies fails a round,
-/// and the next must cancel the moves to it.
+/// How often a one-shot run retries a round once moves have started. A broker failure fails the
+/// round, and the next one must cancel the moves to that broker.
 const RETRIES: usize = 2;
 
 pub(super) struct Rounds {
@@ -44,17 +43,16 @@ pub(super) struct Rounds {
     balancer: Balancer,
     throttles: Throttles,
     progress: Progress,
-    /// Whether each event is a line of the result, as with `--continuous`.
+    /// Whether each event is printed as an output line, as with `--continuous`.
     is_logging: bool,
-    /// Whether the rates of an earlier run have got this run's value.
+    /// Whether the throttle rates left by an earlier run were updated to this run's value.
     has_set_rates: bool,
     do_others_move: bool,
-    /// Whether the last round has released the throttles of all moves, also of those that were refused.
+    /// Whether the last round removed the throttles of all moves, including rejected ones.
     is_released: bool,
-    /// The time of the last round.
     looked_at: Duration,
     pub(super) done: usize,
-    /// The number of moves that were given up and are still needed.
+    /// The number of abandoned moves that are still needed.
     pub(super) failed: usize,
     pub(super) given_up: Vec<Value>,
 }
@@ -63,7 +61,7 @@ fn replica(one: &Move, broker_id: i32) -> TopicPartitionReplica {
     TopicPartitionReplica { topic_partition: topic_partition(&one.name), broker_id }
 }
 
-/// Returns whether another try would fail in the same way.
+/// Returns whether a retry would fail in the same way.
 fn is_lasting(error: &anyhow::Error) -> bool {
     let is_denied = |it: &ClientError| it.authentication().is_some() || it.is(ErrorCode::ClusterAuthorizationFailed);
     error.is::<std::io::Error>() || error.downcast_ref::<ClientError>().is_some_and(is_denied)
@@ -88,7 +86,7 @@ impl Rounds {
         }
     }
 
-    /// Carries out the balancer's one plan.
+    /// Runs rounds until the plan of a one-shot run is complete.
     pub(super) async fn until_done(&mut self, session: &mut Session, admin: &Admin) -> anyhow::Result<()> {
         let (mut failures, mut has_told) = (0, session.quiet());
         loop {
@@ -120,7 +118,7 @@ impl Rounds {
         }
     }
 
-    /// Runs rounds until one fails in a way that waiting cannot mend.
+    /// Runs rounds until one fails with a non-retriable error.
     pub(super) async fn for_ever(&mut self, session: &mut Session, admin: &Admin, timers: Timers) -> anyhow::Error {
         self.is_logging = true;
         let (idle_pause, mut told) = (timers.idle_pause(), None);
@@ -149,7 +147,7 @@ impl Rounds {
         }
     }
 
-    /// Waits for this time, until a timer ends, or until a broker comes or goes.
+    /// Sleeps for `time`, or until a balancer timer expires or a broker starts or stops.
     async fn rest(&self, admin: &Admin, time: Duration) {
         let now = self.survey.now();
         let end = self.balancer.next_timer(self.looked_at).map_or(now + time, |at| at.min(now + time));
@@ -173,13 +171,13 @@ impl Rounds {
         self.looked_at = self.survey.now();
         let Round { cancel, take_back, begin, elect, events, do_others_move } = self.balancer.round(self.looked_at, &cluster);
         drop(cluster);
-        // A large cluster takes longer to answer, and is asked less often.
+        // A large cluster responds more slowly, so poll it less often.
         let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_PAUSE } else { PAUSE }.max(began.elapsed());
         self.do_others_move = do_others_move;
         self.tell(session, events)?;
-        // A request that has timed out may have begun its move, so the marks stay for the next round.
+        // A timed-out request may have started its move, so keep the markers for the next round.
         let moving: BTreeSet<TopicPartition> = self.balancer.running().map(|(it, _)| topic_partition(&it.name)).collect_set();
-        // The balancer asks again for a cancellation or an election that has had no effect.
+        // The balancer repeats a cancellation or an election that had no effect.
         if !cancel.is_empty() {
             admin.alter_partition_reassignments(&cancel.iter().map(|name| (topic_partition(name), None)).collect_map()).await;
         }
@@ -222,14 +220,14 @@ impl Rounds {
             self.has_set_rates = true;
         }
         directories.retain(|replica: &TopicPartitionReplica, _| !refusals.contains_key(&replica.topic_partition));
-        // A broker that has no replica yet says so, and remembers the directory for it.
+        // A broker without the replica returns an error, but remembers the target directory.
         for (replica, result) in admin.alter_replica_log_dirs(&directories).await {
             let error = result.err().filter(|error| shifts.contains(&replica) || !error.is(ErrorCode::ReplicaNotAvailable));
             refusals.extend(error.map(|error| (replica.topic_partition, error)));
         }
         reassigned.retain(|it| !refusals.contains_key(&it.partition));
         if !reassigned.is_empty() {
-            // A person may have begun a move since the survey. The next round then gives this one up.
+            // An operator may have started a move since the snapshot. The next round abandons ours.
             let under_way = admin.list_partition_reassignments(None).await?;
             reassigned.retain(|it| !under_way.contains_key(&it.partition));
         }
@@ -242,7 +240,7 @@ impl Rounds {
                 Some(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => return Err(error.clone().into()),
                 Some(error) => {
                     self.balancer.refused(self.survey.now(), &one.name);
-                    self.give_up(session, &[one], Cause::Refused, &format!("the cluster has refused it: {error}"))?;
+                    self.give_up(session, &[one], Cause::Refused, &format!("the cluster rejected it: {error}"))?;
                 }
             }
         }
@@ -300,7 +298,7 @@ impl Rounds {
         self.warn(session, "givenUp", json!({"moves": all}), &format!("gave up the move of {}{others}, because {why}", first.name))
     }
 
-    /// Tells of an event that a single run must not keep to itself either.
+    /// Reports an event that must also be shown without `--continuous`.
     fn warn(&mut self, session: &mut Session, event: &str, fields: Value, text: &str) -> anyhow::Result<()> {
         if !self.is_logging {
             self.progress.hide();
@@ -334,7 +332,7 @@ impl Rounds {
                 copies.insert(replica(one, copy.broker), Copied { done, total: one.size.max(done) });
             }
         }
-        // A log has a line for each move, and needs none for each second.
+        // The event log already has a line per move, so it needs no periodic progress lines.
         if !self.is_logging || (session.terminals.stderr && moving > 0) {
             self.progress.show(session, moving, copies);
         } else {

@@ -1,4 +1,4 @@
-//! Prints a plan: each move with its reason, the load of the brokers, and what cannot be mended.
+//! Prints a plan: each move with its reason, the load of the brokers, and what cannot be repaired.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,11 +14,11 @@ use serde_json::{Value, json};
 use crate::moves::ids;
 use crate::moves::summary::Cost;
 
-/// The most moves that are listed before the question.
+/// The maximum number of moves listed before the confirmation prompt.
 const ANNOUNCED: usize = 20;
 
 pub(super) fn cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Cost {
-    // The bytes of each broker, by whether it sends them.
+    // Bytes to transfer, keyed by (broker, is sender).
     let mut sums: BTreeMap<(i32, bool), u64> = BTreeMap::new();
     for one in &plan.moves {
         let leader = cluster.position(&one.name.topic, one.name.partition).and_then(|at| cluster.partitions()[at].leader);
@@ -91,7 +91,7 @@ pub(super) fn preview(session: &mut Session, plan: &Plan, cost: &Cost, resumes: 
     Ok(plan.hindrances.iter().try_for_each(|it| writeln!(session.out, "Not mended: {}.", printable(&with_advice(it, it.cause))))?)
 }
 
-/// Prints on standard error what the question is about.
+/// Prints the plan on standard error before the confirmation prompt.
 pub(super) fn announce(session: &mut Session, plan: &Plan, cost: &Cost) -> anyhow::Result<()> {
     if !plan.moves.is_empty() && !session.quiet() {
         let (shown, others) = plan.moves.split_at(plan.moves.len().min(ANNOUNCED));
@@ -107,7 +107,7 @@ pub(super) fn json_of_hindrance(it: &Hindrance) -> Value {
     of_hindrance(it, it.cause.advice().as_deref())
 }
 
-/// `plan` has the fields that it has for `add-broker`, and more.
+/// Returns the result as JSON. Its `plan` key has a superset of the fields of `add-broker`'s.
 pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
     let broker = |it: &Share| {
         let [before, after] = [0, 1].map(|at| {

@@ -1,7 +1,7 @@
-//! Asks a cluster for what a plan needs.
+//! Collects the cluster state that the balancer needs for a plan.
 //!
-//! Invariant: only the metadata must arrive. A broker that does not tell its sizes or offsets holds
-//! up a look for a few seconds at most.
+//! Invariant: only the metadata is required. A broker that does not report its sizes or offsets
+//! delays a snapshot by a few seconds at most.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,12 +25,11 @@ use crate::moves::disks::counted_size;
 use crate::moves::guard;
 use crate::moves::stalls::MIN_ISR;
 
-/// How long a broker may take to tell its sizes or offsets, unless `--timeout` says otherwise.
+/// The default timeout for a broker's sizes or offsets. `--timeout` overrides it.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How often the configs of topics and the offsets are read again.
 const REFRESH: Duration = Duration::from_secs(10);
-/// A single run watches the offsets for a moment, and for longer if producers write this many bytes a
-/// second.
+/// A one-shot run samples offsets for this long, or longer if writes reach `BUSY` bytes a second.
 const GLANCE: Duration = Duration::from_secs(1);
 const BUSY: u64 = 64 << 10;
 
@@ -38,7 +37,7 @@ const TIERED: &str = "remote.storage.enable";
 
 type Directories = BTreeMap<String, LogDirDescription>;
 
-/// What the configs of a topic mean for its moves.
+/// The topic configs that constrain replica moves.
 #[derive(Clone, Copy)]
 struct Rules {
     min_isr: usize,
@@ -56,7 +55,7 @@ pub(super) struct Survey {
     rules: BTreeMap<String, Rules>,
     meter: Meter,
     refreshed: Option<Instant>,
-    /// The brokers that ran at the last look.
+    /// The live brokers in the last snapshot.
     pub(super) running: BTreeSet<i32>,
 }
 
@@ -83,7 +82,6 @@ impl Survey {
         self.excluded.iter().any(|pattern| pattern.is_match(topic).unwrap_or(true))
     }
 
-    /// Returns the time for the balancer.
     pub(super) fn now(&self) -> Duration {
         self.began.elapsed()
     }
@@ -176,7 +174,7 @@ impl Survey {
             let (admin, limit) = (admin.clone(), self.answer_within);
             tasks.spawn(async move { Some((id, timeout(limit, admin.describe_log_dirs(&[id], None)).await.ok()?.remove(&id)?.ok()?)) });
         }
-        // Before version 3 a refusal has no error code, and only lists nothing.
+        // Before version 3, a denied request returns an empty list without an error code.
         tasks.join_all().await.into_iter().flatten().filter(|(_, directories)| !directories.is_empty()).collect_map()
     }
 
@@ -202,7 +200,7 @@ impl Survey {
         Ok(())
     }
 
-    /// Gives the meter the offsets on the leaders' disks.
+    /// Feeds the leaders' log end offsets to the traffic meter.
     async fn measure(&mut self, admin: &Admin, cluster: &Cluster) {
         let written = || cluster.partitions().iter().filter(|it| it.size > 0 && it.leader.is_some_and(|id| cluster.is_running(id)));
         let start = |it: &Partition| match self.rules.get(&*it.name.topic) {

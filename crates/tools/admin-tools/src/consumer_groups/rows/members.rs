@@ -23,8 +23,7 @@ pub(crate) struct Member {
     pub(crate) assignment: Vec<TopicPartition>,
     #[serde(serialize_with = "as_names")]
     pub(crate) target_assignment: Vec<TopicPartition>,
-    /// While a group changes from one protocol to the other, whether this member already uses the
-    /// new one.
+    /// During a protocol migration, whether this member already uses the new protocol.
     pub(crate) upgraded: Option<bool>,
 }
 

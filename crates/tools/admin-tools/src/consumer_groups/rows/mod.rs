@@ -1,5 +1,4 @@
-//! The data that `kafka-consumer-groups` shows about groups, and its formats: Kafka's padded
-//! columns, tables and JSON.
+//! The output of `kafka-consumer-groups`: Kafka's padded columns, tables and JSON.
 
 mod members;
 mod offsets;

@@ -13,15 +13,15 @@ use serde_json::Value;
 use crate::group_status::{GroupStatus, PartitionStatus, duration_text};
 use crate::group_tools::lag::{heading, lag_tone};
 
-/// A group with the figures of Kafka's tool.
+/// A group's offsets and lag, as Kafka's tool reports them.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct GroupOffsets<'a> {
     group: &'a str,
     state: &'a str,
-    /// `None` if the lag of some partitions is unknown, and the others have none.
+    /// `None` if the lag of some partitions is unknown and that of all others is zero.
     total_lag: Option<i64>,
-    /// Whether `total_lag` is a number that leaves out some partitions.
+    /// Whether `total_lag` omits some partitions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lag_is_partial: bool,
     #[serde(flatten)]
@@ -71,7 +71,7 @@ impl GroupOffsets<'_> {
     }
 }
 
-/// Returns a group's partitions. Kafka's tool sorts them by member, the one with the most first.
+/// Returns a group's partitions. Kafka's order is by member, largest assignment first.
 pub(crate) fn partitions(group: &GroupStatus, kafkas_order: bool) -> Vec<&(TopicPartition, PartitionStatus)> {
     let mut partitions: Vec<_> = group.partitions.iter().collect();
     if kafkas_order {

@@ -26,8 +26,7 @@ use super::selection::Selection;
 use crate::screen::{Event, Screen};
 use view::View;
 
-/// The time after which a tick without an answer is reported. The client tries again for longer
-/// than that.
+/// How long a refresh may take before it is reported as slow. The client keeps retrying.
 const SLOW_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {

@@ -12,7 +12,7 @@ use crate::consumer_groups::rows::{self, GroupOffsets};
 use crate::group_status::{GroupStatus, Rates, Status, duration_text};
 use crate::rate_meter::Meter;
 
-/// The groups at the last tick.
+/// The state of the groups at the last refresh.
 #[derive(Default)]
 pub(super) struct View {
     time: String,
@@ -20,7 +20,7 @@ pub(super) struct View {
     pub(super) kafkas_order: bool,
     /// Measures the growth of all topics. A topic that several groups read counts only once.
     produced: Meter,
-    /// Why the last tick had no result.
+    /// Why the last refresh failed.
     pub(super) problem: Option<String>,
 }
 

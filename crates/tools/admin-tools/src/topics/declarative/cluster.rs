@@ -34,7 +34,7 @@ pub(super) fn is_throttle(name: &str) -> bool {
     name.ends_with(".replication.throttled.replicas")
 }
 
-/// Returns those of the topics that exist.
+/// Returns the state of each named topic that exists.
 pub(super) async fn topics(admin: &Admin, names: &[String]) -> anyhow::Result<BTreeMap<String, TopicState>> {
     let mut states = BTreeMap::new();
     for names in names.chunks(TOPICS_PER_REQUEST) {

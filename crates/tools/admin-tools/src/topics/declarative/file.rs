@@ -85,7 +85,7 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
         return Err(Failure::new(format!("{path} is empty")).advise(SEE_HELP));
     }
     let options = serde_saphyr::options! {
-        // JSON quotes all text, so its null is never a name.
+        // JSON quotes all strings, so an unquoted null is never a name.
         null_as_string: !text.trim_start().starts_with('{'),
         with_snippet: false,
         reject_unsupported_tags: true,

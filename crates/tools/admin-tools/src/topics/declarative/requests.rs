@@ -124,7 +124,7 @@ pub(super) async fn send(
                 if batch.is_empty() {
                     break;
                 }
-                // A quota may stretch a batch beyond the timeout, so only a lack of progress counts.
+                // Throttling may delay a batch past the timeout, so fail only without progress.
                 if batch.len() < sent {
                     attempts = admin.cluster().attempts("apply");
                 }

@@ -22,7 +22,7 @@ pub fn read_topics_file(path: &Path, default_partitions: i32) -> Result<Vec<Vec<
     Ok(batches.iter().map(|batch| batch.iter().map(creatable).collect()).collect())
 }
 
-/// `apply` leaves this to the cluster, which may know configs that this release does not.
+/// Validates configs locally. `apply` leaves this to the cluster, which may know newer configs.
 fn check_configs(path: &str, specs: &[TopicSpec]) -> Result<(), Failure> {
     for (name, spec) in specs.iter().flat_map(TopicSpec::configs) {
         let failure = match config::topic().get(name).map(|definition| definition.parse(&spec.value)) {

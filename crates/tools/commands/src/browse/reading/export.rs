@@ -16,13 +16,12 @@ use tempfile::TempPath;
 use super::source::{FETCH_BYTES, Ranges, Scope, Source};
 use crate::browse::job::{Context, Job, Reporter};
 
-/// The most partitions in one fetch.
 const PARTITIONS_AT_ONCE: usize = 64;
 
 #[derive(Clone, Copy, Default)]
 pub(in crate::browse) struct Tally {
     pub(in crate::browse) written: i64,
-    /// The offsets that were read, and all that are to be read.
+    /// The number of offsets read so far.
     pub(in crate::browse) read: i64,
     pub(in crate::browse) total: i64,
 }
@@ -51,7 +50,7 @@ impl Export {
         may_replace: bool,
     ) -> io::Result<Export> {
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        // Asking first gives an error without the name of the temporary file.
+        // Check the directory first, so that the error does not name the temporary file.
         folder.metadata()?;
         // A file that only its owner could read must stay so.
         let mode = path.metadata().map_or(0o666, |old| old.permissions().mode() & 0o777);
@@ -125,7 +124,7 @@ async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, rep
                 if !range.contains(&record.offset) {
                     continue;
                 }
-                // The lines keep the bytes, so only a search needs the schemas.
+                // The export keeps the raw bytes, so only a search needs the schemas.
                 if source.scope.search.is_none() || source.finds(&record).await {
                     write_line(&mut lines, &(&record).into());
                     tally.written += 1;

@@ -24,7 +24,7 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
         if round >= list_at {
             match reporter.await_answer(context.admin.list_groups(&Kind::Consumer.filter())).await {
                 Ok(listed) => {
-                    // A larger cluster is asked less often.
+                    // Poll a larger cluster less often.
                     list_at = round + TICK + Duration::from_millis(2 * listed.groups.len() as u64);
                     unlisted = listed.errors.first().map(|(broker, error)| format!("the groups of broker {broker} are missing: {error}"));
                     reporter.report(Report::Names(listed.groups.into_iter().map(|group| group.group_id).collect()));

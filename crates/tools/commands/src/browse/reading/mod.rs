@@ -1,4 +1,4 @@
-//! The jobs that ask the cluster. They know nothing of the screen, and send only requests that read.
+//! The background jobs that query the cluster. They are read-only and independent of the UI.
 
 pub(super) mod export;
 pub(super) mod groups;

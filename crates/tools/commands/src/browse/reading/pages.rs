@@ -17,13 +17,13 @@ use super::scan::{PAGE, Scan};
 use super::source::{Offsets, Ranges, Scope, Source};
 use crate::browse::job::{Context, Reporter};
 
-/// The time between two reports of a long scan, and between two looks at a topic that grows.
+/// The interval between progress reports of a long scan, and between polls of a growing topic.
 const FRAME: Duration = Duration::from_millis(100);
-/// The time between two looks at a topic that does not grow.
+/// The poll interval for an idle topic.
 const IDLE: Duration = Duration::from_millis(500);
-/// How often a follower asks whether the topic has more partitions.
+/// How often follow mode checks for new partitions.
 const PARTITIONS_LAST: Duration = Duration::from_secs(10);
-/// A page without a search that has taken this many bytes ends after a screenful of rows.
+/// Without a search, a page that has read this many bytes ends after a screenful of rows.
 const HEAVY_BYTES: usize = 16 << 20;
 const SCREENFUL: usize = 25;
 
@@ -33,11 +33,11 @@ pub(in crate::browse) enum Origin {
     Oldest,
     Time(i64),
     Offset(i64),
-    /// Where the page before has ended.
+    /// The offsets at which the previous page ended.
     Edge(Offsets),
 }
 
-/// The size of what the user looks at.
+/// The size of the topic or partition being browsed.
 #[derive(Clone, Copy)]
 pub(in crate::browse) struct Extent {
     pub(in crate::browse) topic_id: Uuid,
@@ -55,15 +55,15 @@ pub(in crate::browse) struct Progress {
     pub(in crate::browse) rows: Vec<Row>,
     pub(in crate::browse) edge: Offsets,
     pub(in crate::browse) extent: Extent,
-    /// The number of offsets beyond the edge.
+    /// The number of offsets that remain to be scanned.
     pub(in crate::browse) left: i64,
     pub(in crate::browse) is_last: bool,
     pub(in crate::browse) omission: Option<String>,
-    /// What may explain why a condition has found nothing.
+    /// Hints on why a search condition matched nothing.
     pub(in crate::browse) remarks: Vec<String>,
 }
 
-/// Reads one page. The first report has no rows, so its edge is the origin.
+/// Reads one page. The first report has no rows, only the starting offsets.
 pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Origin, direction: Direction, reporter: Reporter<Progress>) {
     let mut source = Source::new(context, scope);
     let (mut scan, extent) = loop {
@@ -126,13 +126,13 @@ async fn begin(source: &Source, origin: &Origin, direction: Direction) -> Result
     Ok((Scan::new(direction, ranges.collect_map()), extent(topic_id, &bounds)))
 }
 
-/// What was written since the last look.
+/// The records written since the last poll.
 pub(in crate::browse) struct Fresh {
     pub(in crate::browse) topic_id: Uuid,
     /// At most a page, with the newest first.
     pub(in crate::browse) rows: Vec<Row>,
     pub(in crate::browse) ends: Offsets,
-    /// The edge below the rows, if they do not reach down to those of the last look.
+    /// The offsets just below these rows, if records since the last poll were skipped.
     pub(in crate::browse) gap: Option<Offsets>,
     /// `None` if nothing has changed.
     pub(in crate::browse) extent: Option<Extent>,
@@ -140,9 +140,9 @@ pub(in crate::browse) struct Fresh {
     pub(in crate::browse) omission: Option<String>,
 }
 
-/// Reports the records after `seen` as they arrive. Each look reads backward from the end, and stops
-/// after a page. So a fast topic costs no more than a slow one, and the screen never falls behind.
-/// What was left out is read like any older page if the user scrolls there.
+/// Reports the records after `seen` as they arrive. Each poll reads at most a page backward from
+/// the end, so a fast topic costs no more than a slow one and the screen never falls behind.
+/// Skipped records are read like any older page if the user scrolls there.
 pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: Offsets, reporter: Reporter<Fresh>) {
     let mut source = Source::new(context, scope);
     let (mut meter, began) = (Meter::default(), Instant::now());
@@ -185,7 +185,7 @@ async fn look(source: &mut Source, seen: &Offsets, reporter: &Reporter<Fresh>) -
     }
     let mut ranges = source.bounds_up_to(&fresh.ends).await?;
     fresh.extent = Some(extent(topic_id, &ranges));
-    // A topic that was truncated does not continue the rows on the screen.
+    // After a log truncation, new rows are not contiguous with those on the screen.
     let has_shrunk = seen.iter().any(|(partition, offset)| fresh.ends.get(partition).is_none_or(|end| end < offset));
     for (partition, range) in ranges.iter_mut().filter(|_| !has_shrunk) {
         range.start = range.start.max(seen.get(partition).copied().unwrap_or(0));

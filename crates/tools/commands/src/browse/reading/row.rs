@@ -1,4 +1,4 @@
-//! A record as the screen keeps it.
+//! The in-memory form of a record in the browser.
 //!
 //! Invariant: a row of a list has a few kilobytes at most and shares no memory with a response, so
 //! the number of rows limits the memory whatever the records are.
@@ -9,7 +9,7 @@ use ottla_client::consumer::TimestampType;
 use ottla_client::{ConsumerRecord, RecordHeader};
 use ottla_record_tools::lens::Lens;
 
-/// The bytes that a short row keeps of a key, of a value, and of a header's name or value.
+/// The maximum bytes that a list row keeps of a key, a value, and a header's name or value.
 const KEPT: [usize; 3] = [256, 1024, 96];
 const KEPT_HEADERS: usize = 8;
 
@@ -17,14 +17,14 @@ const KEPT_HEADERS: usize = 8;
 #[derive(Clone)]
 pub(in crate::browse) struct Part {
     pub(in crate::browse) bytes: Bytes,
-    /// The size of the whole.
+    /// The size before truncation.
     pub(in crate::browse) size_bytes: usize,
     /// The JSON, and the id of the schema that has decoded it.
     pub(in crate::browse) decoded: Option<(Bytes, String)>,
 }
 
 impl Part {
-    /// Returns what people want to read.
+    /// Returns the decoded JSON if there is any, and otherwise the raw bytes.
     pub(in crate::browse) fn shown(&self) -> &Bytes {
         self.decoded.as_ref().map_or(&self.bytes, |(json, _)| json)
     }
@@ -39,19 +39,19 @@ pub(in crate::browse) struct Row {
     pub(in crate::browse) key: Option<Part>,
     pub(in crate::browse) value: Option<Part>,
     pub(in crate::browse) headers: Vec<RecordHeader>,
-    /// Whether something was left out.
+    /// Whether the record was truncated.
     pub(in crate::browse) is_cut: bool,
-    /// Why a part that names a schema is not decoded.
+    /// Why a key or value with a schema id could not be decoded.
     pub(in crate::browse) problem: Option<String>,
 }
 
 impl Row {
-    /// Returns the beginning of the record that the lens has just decoded.
+    /// Returns a truncated copy of the record that was just decoded.
     pub(super) fn short(record: &ConsumerRecord, lens: &Lens) -> Row {
         let mut is_cut = false;
         let mut row = Row::new(record, lens, KEPT_HEADERS, &mut |bytes, kind| {
             let mut end = bytes.len().min(KEPT[kind]);
-            // Text must stay text, so the cut is not inside a character.
+            // Do not truncate inside a UTF-8 character.
             while end < bytes.len() && end + 3 > KEPT[kind] && bytes[end] & 0xc0 == 0x80 {
                 end -= 1;
             }
@@ -62,7 +62,7 @@ impl Row {
         row
     }
 
-    /// Returns all of the record that the lens has just decoded.
+    /// Returns a full copy of the record that was just decoded.
     pub(super) fn whole(record: &ConsumerRecord, lens: &Lens) -> Row {
         Row::new(record, lens, usize::MAX, &mut |bytes, _| Bytes::copy_from_slice(bytes))
     }

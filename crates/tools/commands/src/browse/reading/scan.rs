@@ -1,7 +1,6 @@
 //! Reads partitions towards older or newer records, and merges what it finds by time.
 //!
-//! Kafka only reads forward. So a partition is read backward in chunks, whose lengths follow the
-//! bytes that an offset has taken so far.
+//! Kafka only fetches forward, so a backward scan reads chunks, sized by the bytes per offset.
 //!
 //! Invariant: the rows of a partition keep the order of their offsets, even if their timestamps do
 //! not, and [`Scan::edge`] is exactly where the rows that were taken end. So a scan that starts at
@@ -17,11 +16,11 @@ use ottla_wire::internal::{Collect, SharedSort};
 use super::row::Row;
 use super::source::{FETCH_BYTES, Offsets, Ranges, Source};
 
-/// The most rows of one page.
+/// The maximum number of rows in a page.
 pub(super) const PAGE: usize = 200;
 /// The number of rows that all partitions together read ahead at first.
 const READ_AHEAD: usize = 1000;
-/// The bytes of a partition's first chunk, and of its largest in a search and otherwise.
+/// The size of a partition's first chunk. The next two are the maximums with and without a search.
 const FIRST_CHUNK: usize = 8 << 10;
 const SEARCH_CHUNK: usize = 1 << 20;
 const PLAIN_CHUNK: usize = 64 << 10;
@@ -33,21 +32,21 @@ pub(in crate::browse) enum Direction {
 }
 
 impl Direction {
-    /// Returns a number that is larger for a time that comes first.
+    /// Returns a sort key that is larger for timestamps that come earlier in the scan direction.
     fn rank(self, timestamp: i64) -> i64 {
         if self == Direction::Older { timestamp } else { timestamp.saturating_neg() }
     }
 }
 
-/// One partition.
+/// The scan state of one partition.
 struct Lane {
     partition: i32,
     unread: Range<i64>,
-    /// What was found and not taken yet, with the next row first.
+    /// Matching rows that were not returned yet, the next one first.
     rows: VecDeque<Row>,
-    /// The rank of the last record that was read. Rows of other lanes with a lower one must wait.
+    /// The rank of the last record read. Lower-ranked rows of other partitions must wait.
     frontier: i64,
-    /// The most rows that one reading keeps.
+    /// The maximum number of rows to buffer per read.
     keep: usize,
     chunk_bytes: usize,
     /// The number of offsets in the next chunk.
@@ -55,7 +54,7 @@ struct Lane {
     chunk: Option<Chunk>,
 }
 
-/// The last offsets of a lane's unread range, while they are read.
+/// The tail of a partition's unread range, which a backward scan is currently reading.
 struct Chunk {
     from: i64,
     /// The offset of the next fetch.
@@ -91,12 +90,12 @@ impl Scan {
         Scan { direction, lanes: ranges.into_iter().map(lane).collect(), batch_bytes: 0, bytes_read: 0 }
     }
 
-    /// Returns the number of offsets that are not behind the edge yet.
+    /// Returns the number of offsets that remain to be scanned.
     pub(super) fn left(&self) -> i64 {
         self.lanes.iter().map(|lane| lane.unread.end - lane.unread.start + lane.rows.len() as i64).sum()
     }
 
-    /// Returns the offsets between the rows that were taken and all others.
+    /// Returns each partition's boundary offset between the returned rows and the rest.
     pub(super) fn edge(&self) -> Offsets {
         let edge = |lane: &Lane| match self.direction {
             Direction::Older => lane.rows.front().map_or(lane.unread.end, |row| row.offset + 1),
@@ -116,7 +115,7 @@ impl Scan {
         open.max_by_key(turn)?.rows.pop_front()
     }
 
-    /// Leaves out the offsets that the partitions no longer have.
+    /// Clamps the scan to the partitions' current offset ranges.
     pub(super) fn confine(&mut self, bounds: &Ranges) {
         for lane in &mut self.lanes {
             let Range { start, end } = bounds.get(&lane.partition).cloned().unwrap_or(0..0);
@@ -125,7 +124,7 @@ impl Scan {
         }
     }
 
-    /// Sends one fetch for partitions that have no rows, with those first that others wait for.
+    /// Sends one fetch for partitions without buffered rows, first those that block the merge.
     pub(super) async fn read(&mut self, source: &mut Source) -> Result<(), String> {
         let mut hungry: Vec<&mut Lane> = self.lanes.iter_mut().filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty()).collect();
         hungry.shared_sort_by_key(|lane| Reverse(lane.frontier));

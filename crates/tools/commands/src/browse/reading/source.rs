@@ -1,4 +1,4 @@
-//! Finds the offsets of the partitions that the user looks at, and fetches and decodes their records.
+//! Lists offsets of the partitions being browsed, and fetches and decodes their records.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::browse::job::Context;
 
-/// The most bytes of a response, unless its first batch is larger.
+/// The maximum size of a response, unless its first batch is larger.
 pub(super) const FETCH_BYTES: usize = 2 << 20;
 
 /// An offset for each partition.
@@ -22,11 +22,11 @@ pub(in crate::browse) type Offsets = BTreeMap<i32, i64>;
 /// A range of offsets for each partition.
 pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
 
-/// The records that the user looks at.
+/// The topic, partition and search that select the records to show.
 #[derive(Clone)]
 pub(in crate::browse) struct Scope {
     pub(in crate::browse) topic: String,
-    /// `None` for all.
+    /// `None` for all partitions.
     pub(in crate::browse) partition: Option<i32>,
     pub(in crate::browse) search: Option<Search>,
 }
@@ -59,7 +59,7 @@ impl Source {
         self.context.admin.cluster().expire_topic(&self.scope.topic);
     }
 
-    /// Returns the id that tells the topic from an earlier one of the same name.
+    /// Returns the topic id, which changes if the topic is recreated.
     pub(super) async fn topic_id(&self) -> Result<Uuid, String> {
         let topic = self.context.admin.cluster().topic(&self.scope.topic, AutoCreate::Never).await;
         topic.map(|topic| topic.id).map_err(|error| self.explain(&error))

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
 
-/// How old the sizes may get. Apache Kafka walks through all its logs to tell them.
+/// How long sizes are cached. Apache Kafka iterates over all its logs to report them.
 const SIZES_LAST: Duration = Duration::from_secs(10);
 
 pub(in crate::browse) enum Report {
@@ -22,7 +22,7 @@ pub(in crate::browse) enum Report {
     Figures(Vec<(String, Figures)>),
 }
 
-/// A figure is `None` unless it is known for all partitions.
+/// A topic's statistics. A value is `None` unless it is known for all partitions.
 pub(in crate::browse) struct Figures {
     pub(in crate::browse) partitions: usize,
     pub(in crate::browse) records: Option<i64>,
@@ -38,14 +38,14 @@ pub(in crate::browse) fn is_internal(name: &str) -> bool {
     name.starts_with('_')
 }
 
-/// What the listing says about a topic.
+/// A topic's metadata from the listing.
 struct Listed {
     /// Each partition with its leader, or -1.
     leaders: Vec<(i32, i32)>,
     under_replicated: usize,
 }
 
-/// What is remembered of a topic while it is on the screen.
+/// The cached rate and size of a visible topic.
 #[derive(Default)]
 struct Measured {
     meter: Meter,
@@ -63,7 +63,7 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
         if round >= list_at {
             match reporter.await_answer(list(&context.admin)).await {
                 Ok((names, listed)) => {
-                    // A larger cluster is asked less often.
+                    // Poll a larger cluster less often.
                     list_at = round + TICK + Duration::from_millis(2 * names.len() as u64);
                     listing = listed;
                     reporter.report(Report::Names(names));
@@ -111,7 +111,7 @@ async fn measure(
 ) -> Vec<(String, Figures)> {
     *measured = names.iter().map(|name| (name.clone(), measured.remove(name).unwrap_or_default())).collect();
     let topics: Vec<(&String, &Listed)> = names.iter().filter_map(|name| listing.get_key_value(name)).collect();
-    // The client would wait for a partition without a leader until its time is over.
+    // The client would wait for a leaderless partition until it times out.
     let mut led: Vec<(TopicPartition, i32)> = Vec::new();
     for (name, listed) in &topics {
         led.extend(
@@ -130,7 +130,7 @@ async fn measure(
         let Some(measured) = measured.get_mut(name) else { continue };
         let partitions: Vec<TopicPartition> = listed.leaders.iter().map(|&(number, _)| TopicPartition::new(name, number)).collect();
         let end = |partition: &TopicPartition| Some(ends.get(partition)?.as_ref().ok()?.offset);
-        // Scrolling makes looks frequent, and their distance would be too short for a rate.
+        // Scrolling triggers polls that are too close together to compute a rate.
         if measured.metered.is_none_or(|at| now - at >= TICK / 2) {
             measured
                 .meter
