@@ -1,4 +1,4 @@
-//! What the tasks of the backup share with the handlers of requests.
+//! The state shared by the backup tasks and the request handlers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::MutexGuard;
@@ -18,7 +18,7 @@ use crate::config::{BackupConfig, BrokerConfig};
 /// The longest that DeleteRecords waits for the bucket.
 const POSITIONS_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Something that is backed up on its own.
+/// A unit of backup.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     Metadata,
@@ -28,7 +28,7 @@ pub enum Part {
     Unstable(TopicPartition, i64),
 }
 
-/// A part with changes that the bucket lacks.
+/// A part with changes that are not backed up yet.
 pub struct Due {
     since: Instant,
     problem: Option<String>,
@@ -37,13 +37,13 @@ pub struct Due {
 pub struct Backups {
     pub config: BackupConfig,
     due: Mutex<BTreeMap<Part, Due>>,
-    /// Counts the requests to store the positions at once.
+    /// Counts the requests for an immediate backup of the log start and end offsets.
     pub positions_requested: watch::Sender<u64>,
-    /// The requests that came before the last attempt, and whether it has succeeded.
+    /// The request count that the last attempt covered, and whether it succeeded.
     pub positions_answered: watch::Sender<(u64, bool)>,
-    /// The logs that the bucket had whole in the last round, each with its leader epoch and its end.
+    /// The leader epoch and end offset of each log that the last round backed up fully.
     stored_logs: Mutex<BTreeMap<(Uuid, i32), (i32, i64)>>,
-    /// By the id of a deleted topic: what this broker was last asked to build.
+    /// The latest restore request and its progress, by the id of the deleted topic.
     prepared: Mutex<BTreeMap<Uuid, (Prepare, Progress)>>,
 }
 
@@ -125,7 +125,7 @@ impl Backups {
         let mut answers = self.positions_answered.subscribe();
         let answer = tokio::time::timeout(timeout.min(POSITIONS_PATIENCE), answers.wait_for(|(answered, _)| *answered >= own)).await;
         if !matches!(answer, Ok(Ok(answer)) if answer.1) {
-            warn!("the bucket has not yet heard that records were deleted; until it has, a restore would bring them back");
+            warn!("the new log start offsets are not backed up yet; until they are, a restore would bring deleted records back");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The control plane of a node: its [`config`], the metadata [`quorum`] that runs the controller, the
 //! broker's channel to the active controller, and the security settings of its listeners.
 //!
-//! No record passes through this crate, so it is optimized for size.
+//! No produced or fetched record passes through this crate, so it is optimized for size.
 
 pub mod authentication;
 pub mod backup_state;

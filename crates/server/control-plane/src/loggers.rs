@@ -36,8 +36,7 @@ pub(crate) fn list() -> Vec<(String, String)> {
     loggers().list(&TOP)
 }
 
-/// Sets or unsets the level of a logger, and says so in the log. The caller has checked that the
-/// logger and the level exist.
+/// Sets or unsets a logger's level and logs that. Both must be valid.
 pub fn set_level(name: &str, level: Option<&str>) {
     if let Err(error) = loggers().set_level(name, level) {
         warn!("the log levels could not be changed: {error}");

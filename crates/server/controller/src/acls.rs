@@ -25,7 +25,7 @@ use super::api_error::ApiError;
 use super::topics::TOO_LARGE;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
-/// The most ACLs in one response to DeleteAcls. An ACL is in it once for each filter that matches.
+/// The maximum number of ACLs in a DeleteAcls response, counted once per matching filter.
 const MAX_MATCHES: usize = 10 * MAX_RECORDS_PER_OPERATION;
 
 impl Controller {

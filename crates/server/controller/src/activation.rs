@@ -18,8 +18,7 @@ impl Controller {
             let reason = Some("Controller failover".to_owned());
             records.push(VersionedRecord::new(AbortTransactionRecord { reason, ..Default::default() }, 0));
         }
-        // The records of an open transaction do not count, so this is the image from before the
-        // transaction.
+        // Use the image from before any open metadata transaction.
         let image = self.transaction.as_ref().map_or(&self.image, |transaction| &transaction.image);
         if image.features.metadata_version.is_some() {
             return records;

@@ -68,7 +68,7 @@ impl Controller {
         if changed.leader == broker_id { Ok(changed) } else { Err(ErrorCode::NewLeaderElected) }
     }
 
-    /// Returns the new ISR and recovery state if the leader may have them.
+    /// Validates the requested ISR and recovery state, and returns them.
     fn validate_isr(
         &self,
         broker_id: i32,
@@ -111,15 +111,14 @@ impl Controller {
         Ok((isr, recovery_state))
     }
 
-    /// Returns whether this process of a broker is the registered one, and is neither fenced nor
-    /// shutting down.
+    /// Returns whether the broker's epoch is current and it is unfenced and not shutting down.
     fn may_be_in_sync(&self, member: &BrokerState) -> bool {
         let broker = self.image.cluster.broker(member.broker_id);
         broker.is_some_and(|broker| broker.is_active() && (member.broker_epoch == -1 || member.broker_epoch == broker.epoch))
     }
 }
 
-/// Logs one line for all partitions whose ISR stays as it is.
+/// Logs one line for all rejected ISR changes.
 fn log_refusals(broker_id: i32, response: &AlterPartitionResponse) {
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let codes = partitions.map(|partition| ErrorCode::from_code(partition.error_code));

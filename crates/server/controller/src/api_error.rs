@@ -11,7 +11,7 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// Adds a sentence with the next step.
+    /// Appends a suggested fix to the message.
     pub(super) fn with_advice(self, advice: &str) -> ApiError {
         ApiError::new(self.code, format!("{} {advice}", self.message.unwrap_or_default()))
     }
@@ -20,7 +20,7 @@ impl ApiError {
         ApiError { code, message: Some(message.into()) }
     }
 
-    /// Returns the code with its own sentence as the message.
+    /// Returns the error with the code's default message.
     pub fn generic(code: ErrorCode) -> ApiError {
         ApiError { code, message: Some(code.message().to_owned()) }
     }

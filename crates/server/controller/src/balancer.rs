@@ -1,8 +1,7 @@
-//! Makes the changes that the balancer (`broker/balancing`) has planned on an earlier image.
+//! Applies the changes that the balancer planned on an earlier metadata image.
 //!
-//! Each change is checked again here, where nothing can come between. So the balancer never overwrites
-//! a person's reassignment or throttle, and begins no move after a pause has been answered. The records
-//! are those of Kafka's requests.
+//! Each change is revalidated atomically, so the balancer never overwrites an operator's
+//! reassignment or throttle, or starts a move after a pause. It writes Kafka's usual records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +34,7 @@ pub fn before_and_after(partition: &PartitionRegistration) -> (Vec<i32>, Vec<i32
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Throttles {
-    /// The entries that the balancer is to have in each of these lists, by topic and config.
+    /// The balancer's desired entries in the throttled replica lists, by topic and config.
     pub lists: BTreeMap<(String, &'static str), BTreeSet<String>>,
     /// By broker and config. `None` removes a rate.
     pub rates: BTreeMap<(i32, &'static str), Option<String>>,
@@ -60,10 +59,10 @@ pub enum BalancerStep {
     },
 }
 
-/// What a step has left undone.
+/// The parts of a balancer step that were not applied.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct BalancerOutcome {
-    /// The topics that have not taken their throttles, and why.
+    /// The topics whose throttles could not be set, with the reasons.
     pub unthrottled: BTreeMap<String, String>,
     pub refused: BTreeMap<Name, String>,
     /// The moves whose partitions or settings have changed since the plan.
@@ -130,8 +129,8 @@ impl Controller {
             .build()
     }
 
-    /// A request would validate all configs of a topic again. One that has become invalid must not keep
-    /// its topic from being healed, and no other config depends on these.
+    /// Sets throttles without revalidating a topic's other configs: none depends on them, and an
+    /// invalid one must not block re-replication.
     fn throttle(&self, throttles: &Throttles) -> ControllerResult<BalancerOutcome> {
         let (mut records, mut outcome) = (Vec::new(), BalancerOutcome::default());
         for ((name, list), own) in throttles.lists.iter().filter(|((name, _), _)| self.image.topics.topic(name).is_some()) {

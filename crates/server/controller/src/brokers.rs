@@ -30,7 +30,7 @@ use super::{Controller, ControllerResult};
 /// The number of partitions that a stopping broker hands over in one step.
 const HANDOVER_STEP: usize = 250;
 
-/// The broker that starts or stops, in a change of many partitions.
+/// The broker whose start or stop triggers leader and ISR changes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Movement {
     /// This broker leaves the ISR and must not lead.
@@ -41,7 +41,7 @@ pub(super) struct Movement {
     pub(super) unclean: Option<i32>,
 }
 
-/// Returns whether writes to the partition need this broker, as the leader or as a follower in sync.
+/// Returns whether the broker is the partition's leader or in its ISR.
 #[doc(hidden)]
 pub fn serves(partition: &PartitionRegistration, id: i32) -> bool {
     partition.leader == id || (partition.has_leader() && partition.isr.contains(&id))
@@ -80,7 +80,7 @@ impl Controller {
             let text = "Controller does not support registering ZK brokers.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
         }
-        // Differs: Kafka has no restore. A broker of ours gets this code for no other reason.
+        // Differs: Kafka has no restore. ottla uses this error code for nothing else.
         if awaits_restore(&self.image, id, request.previous_broker_epoch) {
             let text = "The cluster was restored and this broker was not. Run 'ottla restore' on it.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
@@ -268,7 +268,7 @@ impl Controller {
         let state = self.sessions.state(id);
         let next = self.next_broker_state(state, request, caught_up);
         let mut records = Vec::new();
-        // Earlier steps, or a controller that ended between two batches, leave some partitions.
+        // Partitions may remain after earlier steps or a controller failover.
         let is_due = state != next || (next == BrokerState::ControlledShutdown && self.serves_more_than(id, 0));
         if is_due {
             match next {
@@ -343,7 +343,7 @@ impl Controller {
         partitions.filter(|partition| serves(partition, id)).nth(count).is_some()
     }
 
-    /// Steps help only if other brokers go on serving, and none of them is stopping too.
+    /// A gradual handover helps only if other brokers are active and none is stopping.
     fn is_worth_steps(&self, id: i32) -> bool {
         let others = || self.image.cluster.brokers.values().filter(|broker| broker.id != id && !broker.fenced);
         others().next().is_some() && others().all(|broker| broker.is_active()) && self.serves_more_than(id, HANDOVER_STEP)
@@ -358,8 +358,7 @@ impl Controller {
         ControllerResult { records, response: Some(id) }
     }
 
-    /// Ends a broker's session. The driver calls this when it knows that the broker's process has
-    /// ended.
+    /// Ends the session of a broker whose process is known to have exited.
     pub fn expire_session(&mut self, id: i32) {
         self.sessions.expire(id);
     }
@@ -392,8 +391,7 @@ impl Controller {
         self.move_leaders(added, records, |partition| !partition.has_leader());
     }
 
-    /// Returns the elections that are missing if the previous controller ended between two batches
-    /// of an unfencing.
+    /// Returns the elections missed if the previous controller failed during an unfencing.
     ///
     /// Differs: Kafka leaves these partitions without a leader until the next broker is unfenced.
     #[doc(hidden)]
@@ -458,8 +456,7 @@ impl Controller {
         records.push(VersionedRecord::new(record, 2));
     }
 
-    /// Adds the records that change the partitions for which `affected` returns true, as `movement`
-    /// requires.
+    /// Adds the leader and ISR changes that `movement` causes in the `affected` partitions.
     pub(super) fn move_leaders(
         &self,
         movement: Movement,
@@ -491,7 +488,7 @@ impl Controller {
         }
     }
 
-    /// Returns a change of a partition that does not change anything yet.
+    /// Returns a change builder initialized with the partition's current state.
     pub(super) fn change_of<'a>(
         &self,
         topic: &TopicImage,

@@ -1,5 +1,5 @@
-//! Holds configs against the [topic policy](super::topic_policy). It judges the values that topics
-//! end up with, so a deleted config or a lower default of the brokers counts like a lower value.
+//! Checks config changes against the [topic policy](super::topic_policy). It uses effective values,
+//! so deleting a config or lowering a broker default counts too.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,12 +18,12 @@ use super::config_source::DEFAULT;
 
 type Configs = BTreeMap<String, String>;
 
-/// What the policy remembers during one request.
+/// The config changes accepted so far in one request.
 #[derive(Default)]
 pub(super) struct Accepted {
     /// The new configs of the earlier resources, which the image does not have yet.
     configs: BTreeMap<ConfigResource, Configs>,
-    /// The brokers whose configs count. Finding them walks the configs of all topics.
+    /// The brokers with relevant configs, cached because finding them scans all configs.
     brokers: OnceCell<Vec<ConfigResource>>,
 }
 
@@ -142,7 +142,7 @@ impl Controller {
 
     fn check_risk(&self, topic: &str, config: &str, risk: &Risk) -> Result<(), ApiError> {
         match risk {
-            // No record of tiering's topics depends on its time.
+            // Tiered storage's internal topics do not depend on record timestamps.
             _ if [COMPACTION_LAG, TIMESTAMP_TYPE].contains(&config) && is_own_topic(topic) => Ok(()),
             Risk::MinIsr(min_isr) => self.topic_policy.check_min_isr(topic, *min_isr),
             Risk::Loss(consequence) => self.topic_policy.check_loss(topic, consequence),
@@ -192,7 +192,7 @@ impl Controller {
     }
 }
 
-/// A topic's value is judged for every broker, so only one that keeps all records is sure to pass.
+/// Suggests a fix. Topic values are checked for every broker, so only unlimited surely passes.
 fn advice_for_move(broker: i32, config: &str) -> String {
     let advice = format!("Broker {broker} has that default; set {config} on the topic first.");
     let keeps_all = match config {
@@ -212,7 +212,7 @@ fn replicas(min_isr: &str) -> usize {
     trim(min_isr).parse().unwrap_or(1)
 }
 
-/// A negative retention is unlimited, and so is the highest.
+/// Parses a retention, treating a negative (unlimited) one as the highest.
 fn limit(retention: &str) -> Option<u64> {
     retention.parse::<i64>().ok().map(|limit| u64::try_from(limit).ok().filter(|_| limit < i64::MAX).unwrap_or(u64::MAX))
 }

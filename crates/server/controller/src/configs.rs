@@ -54,8 +54,7 @@ impl AlterOperation {
     }
 }
 
-/// The result for one resource. AlterConfigs and IncrementalAlterConfigs have responses of the same
-/// form.
+/// One resource's result in an AlterConfigs or IncrementalAlterConfigs response.
 struct ResourceResult {
     type_: i8,
     name: String,
@@ -110,8 +109,7 @@ impl Controller {
         ControllerResult { records: if request.validate_only { Vec::new() } else { records }, response }
     }
 
-    /// Does the work that both requests have in common: refuses unknown types and duplicates, and
-    /// makes either all changes of a resource or none.
+    /// Rejects unknown types and duplicates, and changes each resource atomically.
     fn alter<'a, T: 'a>(
         &self,
         resources: impl Iterator<Item = (i8, &'a str, &'a T)>,
@@ -270,7 +268,7 @@ impl Controller {
         if is_new { Ok(()) } else { self.validate_existence(resource) }
     }
 
-    /// Refuses a queue that would get no records. Differs: Kafka accepts it and discards them.
+    /// Rejects an unusable dead-letter queue. Differs: Kafka accepts it and drops the records.
     fn check_dead_letter_queue(&self, queue: &str) -> Result<(), String> {
         if queue.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The line in the node's log for a decision of the controller: what its records do, and why.
+//! Logs each controller decision: what its records change, and why.
 //!
 //! The line is made from the records, so no operation can forget it, and it says what was done
 //! instead of what was asked for. The driver writes it when the records are committed.
@@ -16,7 +16,7 @@ use self::deeds::{Deed, Deeds};
 use super::Controller;
 use super::operation::{Operation, PeriodicTask};
 
-/// A decision that waits for its commit.
+/// The log line of a controller decision, written once its records are committed.
 #[derive(Debug)]
 pub struct Decision {
     pub(super) text: String,

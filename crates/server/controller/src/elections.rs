@@ -49,8 +49,7 @@ impl Controller {
                     results.push(ReplicaElectionResult { topic: topic.topic.clone(), partition_result, ..Default::default() });
                 }
             }
-            // The request is for all partitions. The response omits those that already have the
-            // wanted leader.
+            // For all partitions, the response omits those that need no election.
             None => {
                 for topic in self.image.topics.iter() {
                     let mut partition_result_list = Vec::new();

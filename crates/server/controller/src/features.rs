@@ -137,8 +137,7 @@ impl Controller {
         }
     }
 
-    /// Returns the reason why a node of the cluster cannot work with this level of a feature, if
-    /// there is one.
+    /// Returns why some node does not support this feature level, if one does not.
     fn reason_not_supported(&self, name: &str, level: i16) -> Option<String> {
         let reason = |what: String, (min, max): (i16, i16)| match (min..=max).contains(&level) {
             true => None,
@@ -160,8 +159,8 @@ impl Controller {
         controllers.into_iter().find_map(|other| reason(format!("Controller {}", other.id), of(&other.supported_features)))
     }
 
-    /// Returns a voter that has not said which levels it supports. Differs: Kafka asks this for every
-    /// level. Here those of a new cluster pass, because every release of ottla supports them.
+    /// Returns a voter whose supported levels are unknown. Differs: Kafka always requires them.
+    /// Here a new cluster's levels are exempt, because every ottla release supports them.
     fn voter_in_doubt(&self, name: &str, level: i16) -> Option<i32> {
         let is_later = features::NEW_CLUSTER.iter().any(|&(known, usual)| known == name && level > usual);
         let cluster = &self.image.cluster;
@@ -182,8 +181,7 @@ impl Controller {
         Err(ApiError::new(ErrorCode::InvalidUpdateVersion, text))
     }
 
-    /// Returns the records that give the whole cluster one minimum number of in-sync replicas,
-    /// which eligible leader replicas require.
+    /// Returns the records for one cluster-wide `min.insync.replicas`, which ELR requires.
     fn elr_safety_records(&self) -> Vec<VersionedRecord> {
         let record = |resource_name: &str, value: Option<String>| {
             let record = ConfigRecord {

@@ -2,7 +2,7 @@
 //!
 //! An [`Operation`](operation::Operation) reads the controller's image, decides, and returns a
 //! [`ControllerResult`]: the response and the records that make it true. It changes nothing itself.
-//! The driver (`broker/quorum/thread.rs`) appends the records and replays them here
+//! The driver (the control plane's `quorum/thread.rs`) appends the records and replays them here
 //! ([`Controller::replay`]). It sends the response when the records are committed, which means that
 //! a majority of the voters has synced them to disk.
 //!
@@ -80,7 +80,7 @@ impl<R> ControllerResult<R> {
         ControllerResult { records: Vec::new(), response }
     }
 
-    /// Returns the same records with another form of the response.
+    /// Maps the response and keeps the records.
     pub fn map<S>(self, form: impl FnOnce(R) -> S) -> ControllerResult<S> {
         ControllerResult { records: self.records, response: form(self.response) }
     }
@@ -96,8 +96,7 @@ pub fn unlimited(_partitions: usize) -> bool {
     true
 }
 
-/// Counts `partitions` that will be created or deleted. Returns an error if the client's quota does
-/// not allow them.
+/// Charges created or deleted partitions to the client's quota. Fails if it is exceeded.
 fn apply_quota(quota: &mut dyn FnMut(usize) -> bool, partitions: usize) -> Result<(), api_error::ApiError> {
     quota(partitions).then_some(()).ok_or_else(|| api_error::ApiError::generic(ErrorCode::ThrottlingQuotaExceeded))
 }
@@ -120,8 +119,7 @@ pub struct Controller {
     schema: Arc<dyn ConfigSchema>,
     random: Random,
     image: Arc<MetadataImage>,
-    /// The image and its collision index from before the open metadata transaction, and the
-    /// transaction's first offset.
+    /// The open metadata transaction, with the state to restore if it aborts.
     transaction: Option<OpenTransaction>,
     /// The topics whose names contain '.' or '_', by their names with every '.' replaced by '_'.
     /// Two names must not differ only in these characters.
@@ -136,10 +134,9 @@ pub struct Controller {
     kraft_version: i16,
     /// Whether the Raft layer can upgrade kraft.version now, or why not.
     kraft_upgrade: Result<(), String>,
-    /// As they were before the last change of configs or features.
+    /// The other voters' ids, refreshed before each config or feature change.
     other_voters: Vec<i32>,
-    /// The topic and partition with which the next pass of each periodic election goes on. Without
-    /// them every pass would read all partitions that the earlier ones have done.
+    /// Where each periodic election resumes, so that passes do not rescan partitions.
     next_to_balance: (String, i32),
     next_to_elect_uncleanly: (String, i32),
     now_ms: u64,
@@ -159,8 +156,7 @@ impl std::fmt::Debug for Controller {
 }
 
 impl Controller {
-    /// Returns a controller that knows nothing yet. The caller then replays the log, or begins with
-    /// [`Controller::load_snapshot`].
+    /// Returns an empty controller. Replay the log or call [`Controller::load_snapshot`] next.
     pub fn new(options: ControllerOptions) -> Controller {
         Controller {
             node_id: options.node_id,
@@ -203,8 +199,7 @@ impl Controller {
         for topic in image.topics.iter() {
             self.index_name(&topic.name);
         }
-        // The registrations are somewhere before the end of the snapshot, so a broker that has read
-        // the snapshot has read them.
+        // A broker that has read the whole snapshot has also read its own registration.
         self.registration_offsets = image.cluster.brokers.keys().map(|&id| (id, next_offset - 1)).collect_map();
         self.sessions.clear();
         for broker in image.cluster.brokers.values() {
@@ -215,15 +210,13 @@ impl Controller {
         self.next_offset = next_offset;
     }
 
-    /// Notes that the image lacks the records of a metadata transaction that the controller before
-    /// this one has not ended.
+    /// Records that the previous controller left an open transaction that the image lacks.
     pub fn resume_transaction(&mut self) {
         let (image, registration_offsets) = (Arc::clone(&self.image), self.registration_offsets.clone());
         self.transaction = Some(OpenTransaction { start_offset: self.next_offset, image, registration_offsets });
     }
 
-    /// Returns when the first broker is due to be fenced unless it sends a heartbeat, in monotonic
-    /// milliseconds.
+    /// Returns the monotonic time (ms) at which the next broker session expires.
     pub fn next_session_expiry_ms(&self) -> Option<u64> {
         self.sessions.next_expiry_ms()
     }
@@ -238,8 +231,7 @@ impl Controller {
         self.next_offset
     }
 
-    /// Sets the offset that the next record will have. This is necessary if there are control
-    /// records after the last record.
+    /// Sets the offset of the next record, to account for control records.
     pub fn set_next_offset(&mut self, offset: i64) {
         self.next_offset = offset;
     }

@@ -1,4 +1,4 @@
-//! Everything that the active controller can decide, as data.
+//! The operations of the active controller, represented as data.
 //!
 //! An operation contains a request and no code. So it can be logged, replayed in a simulation, and
 //! sent to another node. Only [`Controller::execute`] executes operations. Source: the write events
@@ -120,11 +120,9 @@ operations! {
 }
 
 impl Operation {
-    /// Returns how long the operation may wait before it begins, in milliseconds, or `None` if it
-    /// may wait for ever.
+    /// Returns how long the operation may be queued in milliseconds, or `None` for no limit.
     ///
-    /// Differs: Kafka refuses every such request that has a timeout of 0, because its deadline has
-    /// passed when it arrives. Here 0 means no limit.
+    /// Differs: a timeout of 0 means no limit. In Kafka such a request expires on arrival.
     pub fn timeout_ms(&self) -> Option<u64> {
         let timeout_ms = match self {
             Operation::AlterPartitionReassignments(request) => request.timeout_ms,

@@ -1,5 +1,4 @@
-//! Computes a partition's leader, in-sync replicas and eligible replicas after a change of its
-//! replicas or of the active brokers.
+//! Computes a partition's leader, ISR and ELR after its replicas or the active brokers change.
 //!
 //! The steps have a fixed order, because each depends on the results of the earlier ones: complete
 //! a reassignment, compute the eligible leader replicas (KIP-966), elect a leader, and then write
@@ -31,8 +30,7 @@ pub struct PartitionChange<'a> {
     pub partition: &'a PartitionRegistration,
     pub topic_id: Uuid,
     pub partition_id: i32,
-    /// Returns whether this broker may lead: the broker must be alive, and the directory of its
-    /// replica online.
+    /// Returns whether a broker may lead: it is alive and its replica's directory is online.
     pub is_acceptable_leader: &'a dyn Fn(i32) -> bool,
     /// Returns the directory of a new replica on this broker.
     pub default_directory: &'a dyn Fn(i32) -> Uuid,
@@ -48,8 +46,7 @@ pub struct PartitionChange<'a> {
     pub target_recovery_state: LeaderRecoveryState,
     /// The directory in which a broker has put its replica.
     pub target_directory: Option<(i32, Uuid)>,
-    /// Brokers that may have lost records that were not on disk yet. Their replicas are neither in
-    /// sync nor eligible.
+    /// Brokers that may have lost unsynced records. They leave both the ISR and the ELR.
     pub unclean_shutdown: Vec<i32>,
 }
 
@@ -152,8 +149,7 @@ impl PartitionChange<'_> {
         (NO_LEADER, false)
     }
 
-    /// Returns the last leader before all replicas were gone. It is the best choice if no other
-    /// replica is eligible.
+    /// Returns the last known leader, which is the best choice if no replica is eligible.
     fn last_known_leader(&self, target_elr: &[i32]) -> Option<i32> {
         if !self.elr_enabled || !target_elr.is_empty() || !self.target_isr.is_empty() {
             return None;
@@ -190,8 +186,7 @@ impl PartitionChange<'_> {
         }
     }
 
-    /// Increases the leader epoch when the ISR shrinks, because brokers before metadata.version 3.6
-    /// rely on this (KAFKA-15021).
+    /// Bumps the leader epoch on an ISR shrink, as needed before 3.6 (KAFKA-15021).
     fn bump_leader_epoch_for_isr_shrink(&self, record: &mut PartitionChangeRecord) {
         if !self.metadata_version.leader_epoch_bump_on_isr_shrink() || record.leader != NO_LEADER_CHANGE {
             return;

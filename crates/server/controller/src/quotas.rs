@@ -29,7 +29,6 @@ pub const CONTROLLER_MUTATION_RATE: &str = "controller_mutation_rate";
 /// The quota of an address.
 pub const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 
-/// The type of a quota's value.
 #[derive(Clone, Copy)]
 enum ValueType {
     Double,
@@ -60,8 +59,7 @@ impl Controller {
         unresolvable: &BTreeSet<String>,
     ) -> ControllerResult<AlterClientQuotasResponse> {
         let mut records = Vec::new();
-        // The answers have the order in which the request first names the entities. If it names an
-        // entity twice, the later answer counts.
+        // Results are in order of first mention. For a duplicate entity, the last one wins.
         let mut answers: Vec<(ClientQuotaEntity, ApiError)> = Vec::new();
         for entry in &request.entries {
             let entity: ClientQuotaEntity =

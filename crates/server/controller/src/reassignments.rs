@@ -158,8 +158,7 @@ fn conflicts(request: &AlterPartitionReassignmentsRequest) -> BTreeSet<(&str, i3
     conflicts
 }
 
-/// Answers ListPartitionReassignments: returns those of the named partitions that are being moved,
-/// or all that are.
+/// Handles ListPartitionReassignments, for the requested partitions or for all.
 pub fn list_partition_reassignments(
     image: &MetadataImage,
     request: &ListPartitionReassignmentsRequest,

@@ -1,5 +1,4 @@
-//! Builds the responses to requests that the controller did not handle, because it is stopping or
-//! is not the active one, or because the client lacks the right.
+//! Error responses for unauthorized requests, and for an inactive or stopping controller.
 //!
 //! Source: the `getErrorResponse` methods of Kafka's request classes.
 
@@ -168,7 +167,7 @@ impl Refuse for AlterPartitionReassignmentsRequest {
     }
 }
 
-/// Takes each request with its response, and the response's field for a text if it has one.
+/// Implements `Refuse` for responses with a top-level error code and an optional message.
 macro_rules! refuse_at_the_top {
     ($($request:ident $response:ident $($text:ident)?),* $(,)?) => {
         $(

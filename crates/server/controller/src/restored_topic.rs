@@ -27,7 +27,7 @@ impl Controller {
                     format!("Broker {id} has stopped since it built its logs."),
                 ));
             }
-            // A replica that has missed the deletion must take this state for a later one.
+            // A replica that missed the deletion must see these epochs as newer.
             (partition.isr, partition.leader_epoch, partition.partition_epoch) = (vec![id], commit.leader_epoch, commit.leader_epoch);
         }
         Ok(commit.topic_id)

@@ -1,4 +1,4 @@
-//! What a topic's configs say about schema validation, and when the controller lets it begin.
+//! Parses a topic's schema validation configs, and checks whether they may be enabled.
 //!
 //! Apache Kafka does not know these configs. Its brokers append any record, and its controllers
 //! cannot change or delete the configs. So a node that can validate says so when it registers, and
@@ -16,7 +16,7 @@ use super::api_error::ApiError;
 /// The feature with which a node registers if it has a registry. It is never finalized, because a node
 /// without a registry could then not even start to turn validation off.
 pub const FEATURE: &str = "ottla.schema.validation";
-/// The next step for a node that lacks [`FEATURE`].
+/// The suggested fix for a node that lacks [`FEATURE`].
 pub const ADVICE: &str =
     "it must be an `ottla serve` that was started with a valid confluent.schema.registry.url or with --with schema-registry";
 
@@ -31,11 +31,11 @@ pub enum Strategy {
     TopicRecordName,
 }
 
-/// What a topic demands of its keys or of its values.
+/// The schema validation rule for a topic's keys or values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
     pub strategy: Strategy,
-    /// Whether the bytes must fit the schema, besides naming it.
+    /// Whether the payload is validated against the schema, not just the schema id.
     pub is_full: bool,
 }
 
@@ -85,8 +85,7 @@ fn rule([switch, strategy, mode]: [&str; 3], configs: &BTreeMap<String, String>)
     Ok(Some(Rule { strategy, is_full: is_full? }))
 }
 
-/// Returns whether a topic's records are never checked, because the cluster or the registry would
-/// stop working.
+/// Returns whether a topic is never validated, as the cluster or registry depends on it.
 pub fn is_exempt(topic: &str) -> bool {
     topic_name::is_internal(topic) || topic == SCHEMAS_TOPIC
 }
@@ -98,8 +97,7 @@ impl Controller {
         self.other_voters = ids;
     }
 
-    /// Checks the `configs` that a topic will have. What it validates already may stay, so that its
-    /// other configs can change in any cluster.
+    /// Checks a topic's new `configs`. Validation that is already enabled is always accepted.
     pub(super) fn check_schema_validation(
         &self,
         topic: &str,

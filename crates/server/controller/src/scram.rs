@@ -19,7 +19,6 @@ use super::{Controller, ControllerResult};
 /// The largest number of times that a password may be hashed.
 const MAX_ITERATIONS: i32 = 16_384;
 
-/// The change of one user's credential.
 enum Change<'a> {
     Delete(&'a ScramCredentialDeletion),
     Upsert(&'a ScramCredentialUpsertion),
@@ -38,7 +37,7 @@ impl Controller {
         let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name.as_str(), Change::Upsert(upsertion)));
         for (user, change) in deletions.chain(upsertions) {
             let change = match changes.get(user) {
-                // The first refusal stays.
+                // Keep the first error.
                 Some(Change::Refuse(_)) => continue,
                 Some(_) => {
                     let text = "A user credential cannot be altered twice in the same request";

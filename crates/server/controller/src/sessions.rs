@@ -1,25 +1,21 @@
-//! Knows from the heartbeats which brokers are alive. Source: Kafka's `BrokerHeartbeatManager` and
-//! `BrokerHeartbeatTracker`.
+//! Tracks broker liveness. Sources: `BrokerHeartbeatManager`, `BrokerHeartbeatTracker`.
 
 use std::collections::BTreeMap;
 
-/// After this time a stopping broker hands over all the rest at once.
+/// After this time, a controlled shutdown moves all remaining partitions at once.
 const HANDOVER_MS: u64 = 5000;
-/// So it does if one step takes this long, as with Apache Kafka's slow heartbeats.
+/// If one step takes this long (as with Kafka's slow heartbeats), the rest moves at once.
 const HANDOVER_STEP_MS: u64 = 1000;
 
 /// A broker that has registered with this controller or with an earlier one.
 #[derive(Debug, Clone, Copy)]
 struct Session {
     fenced: bool,
-    /// The offset up to which the broker has read the metadata log, or -1 before its first
-    /// heartbeat.
+    /// The broker's metadata offset, or -1 before its first heartbeat.
     metadata_offset: i64,
-    /// The offset of the records that gave the broker's partitions other leaders, or -1 if it is
-    /// not shutting down.
+    /// The offset of the controlled shutdown's leader changes, or -1 if not shutting down.
     controlled_shutdown_offset: i64,
-    /// The monotonic time of the last heartbeat. `None` if the broker has no valid session, because
-    /// it has just registered or is fenced.
+    /// The monotonic time of the last heartbeat. `None` if just registered or fenced.
     last_contact_ms: Option<u64>,
     /// When this controller began the broker's controlled shutdown, and when it took the last step.
     handover_ms: Option<(u64, u64)>,
@@ -117,8 +113,7 @@ impl Sessions {
         }
     }
 
-    /// Sets the offset up to which the other brokers must have read the log before a broker that is
-    /// shutting down may stop.
+    /// Sets the offset that the other brokers must reach before this one may shut down.
     pub fn update_controlled_shutdown_offset(&mut self, id: i32, offset: i64) {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.controlled_shutdown_offset = session.controlled_shutdown_offset.max(offset);
@@ -152,8 +147,7 @@ impl Sessions {
         }
     }
 
-    /// Returns whether all active brokers have read the records that gave `id`'s partitions other
-    /// leaders.
+    /// Returns whether all active brokers have seen the leader changes of `id`'s shutdown.
     pub fn may_finish_shutdown(&self, id: i32) -> bool {
         let wanted = self.brokers.get(&id).map_or(-1, |session| session.controlled_shutdown_offset);
         let active = self.brokers.values().filter(|session| !session.fenced && session.controlled_shutdown_offset < 0);
@@ -165,7 +159,6 @@ impl Sessions {
         self.brokers.iter().filter_map(|(&id, session)| self.expiry_ms(id, session)).min()
     }
 
-    /// Returns `broker.session.timeout.ms`.
     pub(super) fn timeout_ms(&self) -> u64 {
         self.timeout_ms
     }

@@ -553,7 +553,7 @@ fn a_controllers_own_broker_is_alive() {
     let mut cluster = Cluster::new(&[100]);
     cluster.controller.set_time(1_000_000);
     assert_eq!(cluster.run(Controller::fence_stale_broker), None);
-    // The next controller has not heard of a broker in its process yet.
+    // The new controller has had no heartbeat from its co-located broker yet.
     let (image, next_offset) = (Arc::clone(cluster.controller.image()), cluster.controller.next_offset());
     cluster.controller.load_snapshot(image, next_offset);
     cluster.controller.set_time(2_000_000);
@@ -718,8 +718,7 @@ fn the_replication_factor_stays_unless_it_may_change() {
 fn a_topic_that_comes_to_prefer_any_leader_gets_one_in_the_next_pass() {
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(topic("a", 1, 2));
-    // First the follower stops, so that only the leader is in sync. Then the leader stops too, and
-    // the follower returns.
+    // Stop the follower, then the leader, and restart the out-of-sync follower.
     let leader = cluster.controller.image().topics.partition("a", 0).expect("a partition").leader;
     let follower = 3 - leader;
     for id in [follower, leader] {
@@ -898,7 +897,7 @@ fn a_reassignment_ends_that_takes_back_an_earlier_one() {
     assert_eq!(reassign(&mut cluster, "a", Some(vec![1])), (ErrorCode::None, None));
     let partition = cluster.partition("a", 0);
     assert_eq!((partition.replicas.as_slice(), partition.is_reassigning()), ([1].as_slice(), false));
-    // Replica 1 was to go, and is wanted again.
+    // Replica 1 is being removed, and then becomes a target again.
     assert_eq!(reassign(&mut cluster, "a", Some(vec![3])), (ErrorCode::None, None));
     assert_eq!(reassign(&mut cluster, "a", Some(vec![2])), (ErrorCode::None, None));
     let partition = cluster.partition("a", 0);

@@ -18,7 +18,7 @@ use super::{Controller, ControllerResult};
 
 const MAX_REMOVALS_PER_SWEEP: usize = 1000;
 
-/// A request about a token, with all else that the decision depends on.
+/// A delegation token request, with the principal, time and configs needed to handle it.
 #[derive(Clone, PartialEq)]
 pub struct TokenOperation<Q> {
     #[doc(hidden)]

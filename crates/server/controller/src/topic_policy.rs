@@ -28,7 +28,7 @@ const EXEMPT: &str = "topic.policy.exempt.pattern";
 const PROTECTED: &str = "topic.policy.protected.pattern";
 pub const NAMES: [&str; 6] = [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME, EXEMPT, PROTECTED];
 
-/// A setting's value, and its line for refusals.
+/// A policy setting's value, and its properties line for error messages.
 #[derive(Clone, Debug)]
 struct Rule<T> {
     value: T,
@@ -48,7 +48,7 @@ impl<T> Rule<T> {
     }
 }
 
-/// The rules of one node. A pattern that takes too long on a name decides against the request.
+/// A node's topic policy. A request is rejected if matching a pattern takes too long.
 #[derive(Clone, Debug, Default)]
 pub struct TopicPolicy {
     min_replicas: Option<Rule<usize>>,
@@ -57,7 +57,7 @@ pub struct TopicPolicy {
     name: Option<Rule<Pattern>>,
     exempt: Option<Rule<Pattern>>,
     protected: Option<Rule<Pattern>>,
-    /// The topics of tiered storage are then protected too.
+    /// Whether tiered storage is enabled, which protects its internal topics too.
     can_tier: bool,
     tiers_new_topics: bool,
 }
@@ -115,7 +115,7 @@ impl TopicPolicy {
         if set.is_some() { is_true(set) } else { self.tiers_new_topics }
     }
 
-    /// Refuses a change by which brokers would forget what the store has, and says its `consequence`.
+    /// Rejects a change that would lose remote log metadata. The error includes `consequence`.
     pub(super) fn check_tiering(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
         if !self.can_tier || !is_own_topic(topic) {
             return Ok(());
@@ -124,7 +124,7 @@ impl TopicPolicy {
         Err(ApiError::new(ErrorCode::PolicyViolation, text))
     }
 
-    /// The brokers' own topics have their own settings, and groups and tiering need them.
+    /// Internal topics are exempt: they have their own settings, and the brokers need them.
     fn is_exempt(&self, topic: &str) -> bool {
         topic_name::is_internal(topic)
             || is_own_topic(topic)
@@ -172,7 +172,7 @@ impl TopicPolicy {
         }
     }
 
-    /// Refuses a change that loses records if the topic is protected, and says its `consequence`.
+    /// Rejects a destructive change of a protected topic. The error includes `consequence`.
     pub fn check_loss(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
         self.check_tiering(topic, consequence)?;
         self.protection_of(topic).map_or(Ok(()), |rule| rule.refuse(topic, &format!("is protected, so {consequence}")))

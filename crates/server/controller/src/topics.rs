@@ -31,8 +31,7 @@ const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
 /// The error text for a request that would need more records than one batch may contain.
 pub(super) const TOO_LARGE: &str = "Unable to perform excessively large batch operation.";
 
-/// The configs that the response shows for the previous topic. Topics in one request usually have
-/// the same configs, so they are computed only once.
+/// Caches the previous topic's response configs, which are usually the same within a request.
 #[derive(Default)]
 struct ShownConfigs {
     is_of: Option<BTreeMap<String, String>>,
@@ -202,8 +201,7 @@ impl Controller {
         Ok(result)
     }
 
-    /// Returns the partitions of a new topic, with the replicas that the request assigns or else
-    /// with replicas that the controller chooses.
+    /// Returns a new topic's partitions, with manual or automatic replica assignment.
     fn new_partitions(&mut self, topic: &CreatableTopic) -> Result<Vec<PartitionRegistration>, ApiError> {
         if !topic.assignments.is_empty() {
             return self.assigned_partitions(topic);
@@ -287,8 +285,7 @@ impl Controller {
         })
     }
 
-    /// Returns the directory in which a broker will put a new replica. It is known only if the
-    /// broker has a single directory.
+    /// Returns a new replica's directory, which is known only if the broker has just one.
     pub(super) fn default_directory(&self, broker_id: i32) -> Uuid {
         match self.image.cluster.broker(broker_id).map(|broker| broker.directories.as_slice()) {
             Some([only]) => *only,
@@ -328,7 +325,6 @@ impl Controller {
         }
     }
 
-    /// Returns a record with the whole state of a partition.
     fn partition_record(&self, topic_id: Uuid, index: i32, partition: &PartitionRegistration) -> VersionedRecord {
         ottla_log::metadata::snapshot::partition_record(topic_id, index, partition, self.metadata_version())
     }
@@ -512,8 +508,7 @@ impl Controller {
     }
 }
 
-/// Returns the refusal of a topic whose name differs from that of `existing` only in '.' and '_',
-/// because metrics could not distinguish the two.
+/// Returns the error for names that differ only in '.' and '_', which collide in metrics.
 fn collision(name: &str, existing: &str) -> ApiError {
     ApiError::new(ErrorCode::InvalidTopicException, format!("Topic '{name}' collides with existing topic: {existing}"))
 }

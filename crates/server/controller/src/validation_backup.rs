@@ -1,4 +1,4 @@
-//! Keeps a backup of each topic's configs of schema validation where Apache Kafka does not lose it.
+//! Backs up schema validation topic configs in a form that Apache Kafka preserves.
 //!
 //! Apache Kafka drops unknown topic configs when it replays them (KAFKA-19851), so they are missing
 //! from its snapshots, and from every node that loads one. It keeps all broker configs, because
@@ -42,7 +42,7 @@ pub(super) fn is_backup_record(record: &ConfigRecord) -> bool {
     record.resource_type == ConfigResourceType::Broker.code() && is_negative(&record.resource_name)
 }
 
-/// A request can reach the broker `-0`.
+/// Returns whether a broker id is negative. `-0` is not, because requests can address it.
 fn is_negative(broker: &str) -> bool {
     broker.parse::<i32>().is_ok_and(|id| id < 0)
 }
@@ -51,7 +51,6 @@ fn backup_record(topic_id: Uuid, name: &str, value: Option<String>) -> Versioned
     config_record(&holder(topic_id), &format!("{PREFIX}{topic_id}.{name}"), value)
 }
 
-/// One config in a backup.
 struct Entry<'a> {
     topic_id: Uuid,
     name: &'a str,
@@ -140,7 +139,7 @@ impl Controller {
         records
     }
 
-    /// Gives a topic the config that it has lost, or removes the entry of a topic that was deleted.
+    /// Restores a topic's lost config, or removes a deleted topic's backup entry.
     fn restore_or_remove(&self, entry: &Entry<'_>) -> Option<VersionedRecord> {
         let Some(topic) = self.image.topics.topic_by_id(entry.topic_id) else {
             return Some(backup_record(entry.topic_id, entry.name, None));

@@ -1,4 +1,4 @@
-//! What the node and the tools need of this crate beyond its API. Any release may change it.
+//! Internals of this crate that the node and the tools use. Any release may change them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,17 +19,17 @@ pub use crate::storage::log_dirs::scrub::Scrub;
 pub use crate::workers::{Task, Workers, unless_stalled, watched};
 use ottla_wire::common::uuid::Uuid;
 
-/// Damaged bytes: how they are told, and what a broker reports of them.
+/// Detection and reporting of corrupt log data.
 pub mod damage {
     pub use crate::storage::damage::{Damage, Discoveries, age, announce, discoveries, distrust_fresh_bytes, report};
 }
 
-/// Dynamic broker configs that a cluster accepts but cannot follow.
+/// Warnings for dynamic broker configs that a cluster accepts but cannot apply.
 pub mod unapplied {
     pub use crate::metadata::config::unapplied::{FALL_BACK, PROVIDERS, applying_broker, is_reference, warning_of_secret, warnings};
 }
 
-/// What tiered storage exchanges with a log.
+/// The interface between tiered storage and a log.
 pub mod tier {
     pub use crate::storage::log::continuation::{RemoteEnd, epochs_ascend, remote_epochs};
     pub use crate::storage::log::tier::{History, TierConfig};
@@ -37,7 +37,7 @@ pub mod tier {
     pub use crate::storage::txn_index::AbortedTxn as Aborted;
 }
 
-/// The parts of a leader's validation that a further check of a client's records shares.
+/// The parts of the leader's batch validation that other checks of produced records reuse.
 pub mod validation {
     use crate::storage::config::LogConfig;
     use crate::storage::errors::{AppendError, RecordError};
@@ -45,7 +45,7 @@ pub mod validation {
     use crate::storage::validator;
     use ottla_wire::protocol::batch::{BatchView, DecompressionLimits};
 
-    /// The most invalid records that a response names.
+    /// The maximum number of invalid records that a response lists.
     pub const MAX_RECORD_ERRORS: usize = validator::MAX_RECORD_ERRORS;
 
     /// Returns how much a client's batch may decompress to.
@@ -58,7 +58,7 @@ pub mod validation {
         validator::invalid_records(count, errors)
     }
 
-    /// As [`Inflaters::inspect`], and shows `read` the batch without compression if it was inflated.
+    /// Like [`Inflaters::inspect`], and passes the batch to `read` if it was decompressed.
     pub fn inspect_and_read(inflaters: &Inflaters, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> Content {
         inflaters.inspect_and_read(batch, Some(read))
     }
@@ -69,7 +69,7 @@ pub fn check_remote_copy_lag(unit: &str, retention: i64, value: &dyn Fn(&str) ->
     rules::remote_copy_lag("log.", unit, retention, value)
 }
 
-/// Returns whether a start would format the directories, or why it would refuse them.
+/// Returns whether startup would format the directories, or the error that it would fail with.
 pub fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
     format::needs_formatting(options)
 }
@@ -85,12 +85,12 @@ pub fn ignores_case(dir: &Path) -> bool {
     crate::storage::letter_case::is_ignored_in(dir)
 }
 
-/// What a start of a node would find. The node's crate makes it, and `ottla check` prints it.
+/// The result of a dry run of a node's startup, which `ottla check` prints.
 #[derive(Debug, Default)]
 pub struct StartCheck {
     /// `None` if the properties are invalid.
     pub node_id: Option<i32>,
-    /// Whether a process has the node's directories.
+    /// Whether a process has locked the node's directories.
     pub is_running: bool,
     pub findings: Vec<StartFinding>,
 }
@@ -105,8 +105,8 @@ pub struct StartFinding {
     pub message: String,
 }
 
-/// Returns the last leader epoch whose election may have lost committed records, by topic id and
-/// partition. Any that a snapshot hides may have.
+/// Returns the leader epoch of the last possibly unclean election, by topic id and partition.
+/// Elections that a snapshot skips count as possibly unclean.
 pub fn doubtful_elections(delta: &MetadataDelta) -> &BTreeMap<(Uuid, i32), i32> {
     &delta.doubtful_elections
 }

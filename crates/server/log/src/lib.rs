@@ -1,5 +1,5 @@
-//! What ottla keeps on disk: [`storage`] has the logs, [`raft`] decides what the cluster's own log holds, and
-//! [`metadata`] is what that log says.
+//! ottla's persistence layer: [`storage`] implements partition logs, [`raft`] replicates the
+//! metadata log (KRaft), and [`metadata`] builds the cluster's metadata from its records.
 //!
 //! A crate of its own because the tools that read a data directory need it without the broker. Programs use
 //! it as `ottla::storage`, `ottla::raft` and `ottla::metadata`.

@@ -48,7 +48,7 @@ pub struct Workers {
 
 #[derive(Default)]
 struct State {
-    /// The spare worker is held back, or is about to be.
+    /// Whether the spare worker is parked, or about to be.
     is_calm: bool,
     alarms: u64,
 }
@@ -71,7 +71,7 @@ impl Workers {
         Ok(runtime)
     }
 
-    /// Ends the runtime. Its last work has `patience`, because a disk or a name server may hold it for ever.
+    /// Shuts the runtime down, with a timeout because a disk or DNS call may never return.
     ///
     /// Tokio stops its timers when all workers have stopped, and a poll without a worker that then uses
     /// one panics. So the runtime is left running if such a poll may still be in progress.
@@ -100,7 +100,7 @@ impl Workers {
         self.runtime.metrics().num_workers() - 1
     }
 
-    /// Gets around the workers that are blocked, and lets no further one be blocked.
+    /// Releases the spare worker, and moves polls off the workers so that no more get blocked.
     pub fn alarm(&self) {
         if self.release() {
             for task in lock(&self.tasks).iter() {
@@ -126,11 +126,11 @@ impl Workers {
         }
     }
 
-    /// Blocks a worker until the next alarm.
+    /// Parks a worker as the spare until the next alarm.
     async fn hold_back(&'static self, alarms: u64) {
-        // After this the worker has no next task, which it would keep from the others.
+        // Yielding empties this worker's LIFO slot, which other workers cannot steal from.
         tokio::task::yield_now().await;
-        // It may have been the one that waits for sockets and timers. A task from outside wakes another.
+        // This worker may have been driving I/O and timers. An external spawn wakes another.
         let woken = std::thread::Builder::new().spawn(|| drop(self.runtime.spawn(async {})));
         let mut state = lock(&self.state);
         if woken.is_err() {
@@ -152,7 +152,7 @@ impl Workers {
     }
 }
 
-/// Runs one poll, during an alarm without a worker.
+/// Runs one poll. During an alarm, it first hands the worker to another thread.
 #[inline]
 fn step<T>(poll: impl FnOnce() -> T) -> T {
     let is_alarmed = IS_ALARMED.load(Ordering::Relaxed) && Workers::current().is_some();
@@ -178,7 +178,7 @@ pub async fn watched<T>(work: impl Future<Output = T>) -> T {
     std::future::poll_fn(|context| step(|| work.as_mut().poll(context))).await
 }
 
-/// Waits for `work`, but gives up once `is_stalled` says that a disk may be what it waits for.
+/// Awaits `work`, or returns `None` once `is_stalled` reports a stalled disk.
 pub async fn unless_stalled<T>(is_stalled: impl Fn() -> bool, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     loop {
@@ -190,7 +190,7 @@ pub async fn unless_stalled<T>(is_stalled: impl Fn() -> bool, work: impl Future<
     }
 }
 
-/// A future to spawn, which neither blocks other tasks for long nor is kept back by them.
+/// Wraps a future so that a blocked worker cannot starve it, nor it other tasks.
 pub struct Task<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
@@ -198,7 +198,7 @@ struct Shared<T> {
     work: Mutex<Work<T>>,
     /// The number of polls by the spawned task.
     polls: AtomicU64,
-    /// That of the spawned task.
+    /// The waker of the spawned task.
     waker: OnceLock<Waker>,
 }
 
@@ -242,7 +242,7 @@ impl<T> Future for Task<T> {
     }
 }
 
-/// A [`Task`], whatever its output.
+/// A type-erased [`Task`].
 trait Substitutable: Send + Sync {
     fn polls(&self) -> u64;
     fn wake(&self);
@@ -269,7 +269,7 @@ impl<T: Send> Substitutable for Shared<T> {
 
 /// Polls a task for as long as its worker does not.
 async fn substitute(task: Weak<dyn Substitutable>) {
-    /// Hands the work back, also after a panic.
+    /// Wakes the original task when its substitute ends or panics.
     struct Return(Weak<dyn Substitutable>);
 
     impl Drop for Return {
@@ -307,7 +307,7 @@ mod tests {
         let (events, seen) = mpsc::channel();
         let disk = Arc::new(Mutex::new(()));
         let hang = lock(&disk);
-        // Each wakes another task before it blocks, which its worker then keeps.
+        // Each task wakes another into its worker's LIFO slot before it blocks.
         let block = || {
             let ((wake, woken), disk) = (oneshot::channel(), Arc::clone(&disk));
             let (waiting, blocking) = (events.clone(), events.clone());

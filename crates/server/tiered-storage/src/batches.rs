@@ -38,7 +38,7 @@ impl std::fmt::Display for Flaw {
     }
 }
 
-/// A place between two batches, which knows what may follow.
+/// A batch boundary in a segment, with the limits that the next batch must satisfy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Walk {
     pub(crate) position: u64,
@@ -60,9 +60,9 @@ impl Walk {
         Flaw { position: self.position, reason: reason.into() }
     }
 
-    /// Parses the header of the next batch, and checks that the batch can be at this place.
+    /// Parses the next batch header, and checks that it is valid at this position.
     pub(crate) fn header(&self, bytes: &[u8]) -> Result<BatchHeader, Flaw> {
-        let header = BatchHeader::parse(bytes).map_err(|_| self.flaw("no batch of format 2 begins"))?;
+        let header = BatchHeader::parse(bytes).map_err(|_| self.flaw("there is no batch with magic 2"))?;
         let (first, last, size) = (header.base_offset, header.last_offset(), header.size_bytes());
         if size > MAX_BATCH_SIZE || self.position + size as u64 > self.size {
             return Err(self.flaw(format!("a batch claims to have {size} bytes")));
@@ -102,7 +102,7 @@ impl Walk {
     }
 }
 
-/// Compares an index with the batches, and builds another in case it does not fit.
+/// Checks an index against the batches, and builds a replacement in case it is wrong.
 #[derive(Default)]
 pub(crate) struct IndexCheck {
     /// The entries that no batch has confirmed yet. A wrong entry stays, and blocks those after it.
@@ -194,7 +194,7 @@ impl Scan {
 
     pub(crate) fn finish(&mut self) -> Result<(), Flaw> {
         self.index_time();
-        if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.flaw("the last batch is cut short")) }
+        if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.flaw("the last batch is truncated")) }
     }
 
     /// Fails if the transaction index lacks an entry, because consumers would then see aborted

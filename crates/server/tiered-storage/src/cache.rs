@@ -57,7 +57,7 @@ pub struct CacheStats {
     pub hits: u64,
     /// The number of downloads.
     pub misses: u64,
-    /// It includes what downloads under way have reserved.
+    /// The cache size, including the reservations of running downloads.
     pub size_bytes: u64,
     pub budget_bytes: u64,
 }

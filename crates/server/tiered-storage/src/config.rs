@@ -14,7 +14,7 @@ use crate::chunks::{DEFAULT_CHUNK_SIZE, MAX_CHUNK_SIZE};
 use crate::encryption::Keys;
 use crate::layout::{CUSTOM_FIELDS, LOCAL_FOLDER, Layout};
 
-/// A broker has another 64 MiB for records on their way to consumers.
+/// The default cache budget. Records in flight to consumers may use another 64 MiB.
 const DEFAULT_BUDGET: u64 = 192 << 20;
 /// With 30 ms for a request, this lets one consumer read at up to 500 MB/s.
 const DEFAULT_READ_AHEAD: u64 = 16 << 20;
@@ -146,7 +146,7 @@ impl Config {
     }
 }
 
-/// The settings, and the names that were asked for.
+/// The settings, and the names that have been looked up.
 struct Settings<'a> {
     values: &'a BTreeMap<String, String>,
     known: BTreeSet<String>,

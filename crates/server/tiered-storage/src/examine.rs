@@ -1,4 +1,4 @@
-//! Shows arbitrary bytes to the parsers of a segment's objects, for fuzzing and property tests.
+//! Feeds arbitrary bytes to the remote segment parsers, for fuzzing and property tests.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! What a partition's manifests alone say about its log.
+//! Reconstructs a partition's log history from its segment manifests alone.
 //!
 //! After an unclean election the store can hold two histories for the same offsets. The segment with
 //! the highest leader epoch belongs to the one that survived, and its epochs select the others.
@@ -36,7 +36,7 @@ pub struct OpenTxn {
     pub producer_epoch: i16,
     pub coordinator_epoch: i32,
     pub first_offset: i64,
-    /// Only decided records are uploaded, but only our manifests record the decision.
+    /// The outcome, if known. Only manifests that ottla wrote record it.
     pub is_aborted: Option<bool>,
 }
 
@@ -51,7 +51,7 @@ impl OpenTxn {
 }
 
 impl History {
-    /// Returns the segment whose epochs select the others.
+    /// Returns the newest segment, whose leader epochs define the surviving history.
     pub(crate) fn newest(segments: &[SegmentMetadata]) -> Option<&SegmentMetadata> {
         segments
             .iter()

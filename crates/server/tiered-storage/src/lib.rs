@@ -1,4 +1,5 @@
-//! The segments and backups that tiered storage keeps in a bucket.
+//! Remote storage for tiered topics: uploads, reads and lists segments in an object store, and
+//! backs up and restores clusters there.
 
 pub mod backup;
 mod batches;

@@ -157,7 +157,7 @@ impl SegmentList {
         self.entries.range(self.first_reaching(offset)..).filter(|entry| entry.state == SegmentState::CopyFinished)
     }
 
-    /// The list does not keep who announced a segment, or when.
+    /// Returns an entry's metadata, without the broker id and event time, which are not kept.
     fn metadata(&self, entry: &Entry) -> SegmentMetadata {
         SegmentMetadata {
             topic: self.topic.clone(),

@@ -27,7 +27,7 @@ impl LogStart {
         self.epoch >= other.epoch && self.offset >= other.offset
     }
 
-    /// It has a checksum, because a wrong digit would delete records.
+    /// Returns the object name, with a checksum because a wrong digit would delete records.
     fn name(self, topic_id: Uuid, partition: i32) -> String {
         let numbers = format!("{:010}-{:020}", self.epoch, self.offset);
         format!("{numbers}-{:08x}", crc32c::crc32c(format!("{topic_id}/{partition}/{numbers}").as_bytes()))
@@ -102,7 +102,7 @@ impl LogStarts {
         let new = LogStart { epoch, offset };
         self.put(storage, new).await?;
         for &old in self.starts.iter().filter(|old| **old != new && new.implies(**old)) {
-            // One that stays does no harm, and goes with the next start.
+            // A leftover object is harmless, and is deleted with the next log start.
             if storage.bucket().delete(&self.key(storage, old)).await.is_err() {
                 break;
             }

@@ -121,7 +121,7 @@ impl Manifest {
         let manifest: json::Manifest = serde_json::from_slice(bytes)
             .map_err(|error| format!("it is not a manifest: {:.200}", error.to_string().replace(char::is_control, " ")))?;
         let described = manifest.remote_log_segment_metadata;
-        // Either field asks for the check, so a flipped bit in one name cannot switch it off.
+        // Either field enables the CRC check, so one flipped bit in a name cannot disable it.
         if described.ottla.is_some() || described.ottla_crc.is_some() {
             let (covered, rest) = bytes.split_at(bytes.len().saturating_sub(ending(&[]).len()));
             require(rest == ending(covered).as_bytes(), "its CRC is wrong")?;

@@ -1,4 +1,4 @@
-//! Says which cluster owns a store.
+//! The marker object that records which cluster owns a remote store.
 //!
 //! A cluster's id is not enough, because a clone has it too. So the owner keeps writing new random
 //! tokens, each first to its topic `__remote_log_owner` and then to the marker in the store. A cluster
@@ -23,8 +23,7 @@ const TOKEN_KEYS: i64 = 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marker {
     pub cluster_id: String,
-    /// Tells the cluster's store from another that one of its brokers has claimed at the same time.
-    /// It is zero after [`hand_over`].
+    /// Distinguishes stores that the cluster claimed concurrently. Zero after [`hand_over`].
     pub store_id: Uuid,
     pub token: Uuid,
 }
@@ -47,11 +46,11 @@ impl Marker {
     }
 }
 
-/// What a store has in the marker's place.
+/// The result of reading a store's ownership marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
     Nothing,
-    /// With the checksum of the bytes.
+    /// The marker is corrupt. Holds the checksum of its bytes.
     Damaged(u32),
     Marker(Marker),
 }
@@ -108,7 +107,7 @@ pub struct Note {
 }
 
 impl Note {
-    /// `offset` is the end of the topic.
+    /// Returns the record for a new token. `offset` is the topic's end offset.
     pub fn token(broker_id: i32, offset: i64, token: Uuid) -> Note {
         Note { key: format!("token {broker_id}-{}", offset % TOKEN_KEYS), value: Some(token.to_string()) }
     }
@@ -151,7 +150,7 @@ pub enum Verdict {
     Ours,
     /// This cluster may claim the store.
     Free,
-    /// `code` lets an operator take the store over. It is good once, because a claim changes it.
+    /// `code` lets an operator take over the store. It is single-use: a claim changes it.
     Foreign {
         reason: String,
         code: String,
@@ -159,7 +158,7 @@ pub enum Verdict {
 }
 
 impl Notes {
-    /// Skips what it does not understand, which a later release may have written.
+    /// Applies a record. Unknown ones, which a later release may write, are skipped.
     pub fn apply(&mut self, note: &Note) {
         let id = note.value.as_ref().and_then(|value| value.parse::<Uuid>().ok());
         match (note.key.split_once(' '), id) {
@@ -183,7 +182,7 @@ impl Notes {
         }
     }
 
-    /// Returns whether a cluster of this id has claimed the store, while the notes know of no claim at all.
+    /// Returns whether the marker has this cluster's id although the topic records no claim.
     pub fn lack_own_marker(&self, found: &Found, cluster_id: &str) -> bool {
         self.store_id.is_none() && matches!(found, Found::Marker(it) if it.cluster_id == cluster_id)
     }

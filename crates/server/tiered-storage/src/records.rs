@@ -18,7 +18,7 @@ pub const OWNER_TOPIC: &str = "__remote_log_owner";
 /// Begins the client id with which a broker writes these topics. Kafka's settings cannot change it.
 pub const CLIENT_ID_PREFIX: &str = "__remote_log_metadata_client_";
 
-/// Returns whether brokers keep their knowledge of the store in this topic.
+/// Returns whether this is one of tiered storage's internal topics.
 pub fn is_own_topic(name: &str) -> bool {
     name == METADATA_TOPIC || name == OWNER_TOPIC
 }
@@ -45,7 +45,7 @@ impl SegmentState {
     }
 }
 
-/// One record.
+/// A record of `__remote_log_metadata`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// An update has only the ids, the broker, the time and the custom metadata.

@@ -7,14 +7,14 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 use serde_json::{Value, json};
 
-/// It follows the tags of the reports on damage and services.
+/// The report's tagged field, numbered after those of the damage and service reports.
 const TAG: u32 = 10_002;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TierReport {
     /// The tiered partitions that the broker does not serve, because it has no store.
     pub refused: u64,
-    /// What holds up all partitions.
+    /// An error that blocks tiering for all partitions.
     pub problem: Option<String>,
     pub backup: Option<BackupReport>,
     pub partitions: Vec<(TopicPartition, PartitionReport)>,
@@ -40,7 +40,7 @@ pub struct PartitionReport {
     pub unreadable: Option<String>,
 }
 
-/// Together they are the size of a partition.
+/// A partition's size, split into uploaded and local-only bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
     pub remote_bytes: u64,

@@ -74,7 +74,7 @@ pub struct SegmentData {
     pub aborted: Vec<AbortedTxn>,
 }
 
-/// What the names of a segment's objects say about it.
+/// A remote segment as known from a listing of its objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedSegment {
     pub topic: String,

@@ -110,7 +110,7 @@ impl RemoteStorage {
             _ => url,
         };
         let storage = RemoteStorage::from_url(url, &settings)?;
-        // The login may allow only the prefix. This also keeps the other layout's folder out of errors.
+        // Credentials may cover only the prefix. This also keeps the other layout out of errors.
         let prefix = &storage.0.config.prefix;
         let top = storage.bucket().folders(prefix).await?;
         if !prefix.is_empty() || !top.iter().any(|folder| folder == LOCAL_FOLDER) {
@@ -233,7 +233,7 @@ impl RemoteStorage {
         }
     }
 
-    /// Runs a reader's work on a blocking thread, when it is its turn.
+    /// Runs a reader's work on a blocking thread, after acquiring a permit.
     async fn decode<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, RemoteError> {
         let turn = Arc::clone(&self.0.decoders).acquire_owned().await;
         blocking(move || {

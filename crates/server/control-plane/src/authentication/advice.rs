@@ -11,11 +11,10 @@ use super::gate::Gate;
 use crate::config::{BrokerConfig, Endpoint};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-/// The log warns of a certificate from this many days before its end.
+/// How many days before a certificate expires the warnings begin.
 const NOTICE_DAYS: i64 = 30;
 
-/// Returns warnings about the listeners that other machines reach without TLS, on a node that is
-/// otherwise secured.
+/// Warns about externally reachable listeners without TLS on an otherwise secured node.
 pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
     if !config.has_secured_listener() {
         return Vec::new();
@@ -43,20 +42,20 @@ pub(super) fn no_users(gate: &Gate, users: &ScramImage) -> Option<String> {
     })
 }
 
-/// Returns a warning for each changed setting that the open listeners do not follow.
+/// Returns a warning for each changed listener setting that needs a restart.
 pub(super) fn postponed(old: &BrokerConfig, new: &BrokerConfig) -> BTreeSet<String> {
     let changed = new.differences(old).filter(|name| name.starts_with("ssl.") || name.starts_with("sasl."));
     changed.map(|name| format!("the listeners that are open keep their old {name} until the next start")).collect_set()
 }
 
-/// Returns a warning for each certificate that ends soon. Its text changes once a day.
+/// Returns a warning for each certificate that expires soon. Its text changes once a day.
 pub(super) fn expiring_certificates(gate: &Gate, now_ms: i64) -> Vec<String> {
     let certificates = gate.tls.iter().flat_map(|tls| tls.certificates());
     let warnings = certificates.filter_map(|certificate| {
         let when = match certificate.not_after_ms.saturating_sub(now_ms).div_euclid(DAY_MS) {
             ..0 => "has expired".to_owned(),
             0 => "expires within a day".to_owned(),
-            // Many authorities make a new list every week.
+            // Many certificate authorities issue a new CRL every week.
             _ if certificate.store == "crl" => return None,
             days @ 1..NOTICE_DAYS => format!("expires within {} days", days + 1),
             NOTICE_DAYS.. => return None,

@@ -1,8 +1,7 @@
-//! Follows changes of keys and certificates while the node runs. Sources: `SslFactory`,
-//! `DynamicListenerConfig`.
+//! Reloads keys and certificates at runtime. Sources: `SslFactory`, `DynamicListenerConfig`.
 //!
-//! Invariant: a node keeps its certificates until new ones work in both directions. The start, a
-//! replaced file and AlterConfigs all ask the same [`Link`].
+//! Invariant: a node keeps its certificates until new ones work in both directions. Startup, file
+//! changes and AlterConfigs all validate through [`Link`].
 //!
 //! Differs: Kafka reads a file again only after AlterConfigs, and never for a controller's listener.
 //! Here every listener looks at its files every few seconds.
@@ -48,7 +47,7 @@ impl Authentication {
         }
     }
 
-    /// Returns all warnings that hold afterwards.
+    /// Reloads changed certificates, and returns the warnings that still apply.
     fn reload(&self, config: &Arc<BrokerConfig>, now_ms: i64) -> BTreeSet<String> {
         self.outgoing.follow(config);
         let mut warnings = BTreeSet::new();
@@ -119,8 +118,7 @@ impl Authentication {
         Ok(())
     }
 
-    /// Checks the settings of logins, which count only at the next start. A node that cannot start
-    /// takes no correction.
+    /// Validates SASL settings that apply at the next start, when they could no longer be fixed.
     fn validate_next_start(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
         let is_changed = |prefix: &str| new.differences(old).any(|name| name.starts_with(prefix));
         let check = |gate: &Gate| -> Result<(), SettingError> {

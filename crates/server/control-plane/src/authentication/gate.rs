@@ -1,5 +1,4 @@
-//! What one secured listener asks of its clients. Sources: `SslChannelBuilder`,
-//! `SaslChannelBuilder`.
+//! A listener's TLS and SASL setup. Sources: `SslChannelBuilder`, `SaslChannelBuilder`.
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
@@ -17,7 +16,7 @@ const DEFAULT_FIRST_MESSAGE_MS: NonZero<u32> = NonZero::new(10_000).expect("it i
 
 const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
-/// What a gate counts.
+/// The outcome of an authentication attempt, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     Authenticated,
@@ -46,7 +45,7 @@ pub struct Gate {
     /// `connections.max.reauth.ms` of each mechanism.
     max_session_ms: BTreeMap<&'static str, i64>,
     turns: Semaphore,
-    /// The mechanism is empty if the client has not chosen one.
+    /// Counts by outcome and SASL mechanism (empty if the client chose none).
     outcomes: Mutex<BTreeMap<(Outcome, &'static str), u64>>,
 }
 
@@ -76,9 +75,8 @@ impl Gate {
         })
     }
 
-    /// Lets all other connections have their turn before a TLS handshake begins, so that thousands
-    /// of new clients do not hold up those that are connected. A slow client delays nobody, because
-    /// the turn is over when this function returns.
+    /// Yields to other connections before a TLS handshake, so that a connection storm does not
+    /// starve them. The permit is released on return, so a slow client delays nobody.
     pub async fn wait_for_turn(&self) {
         let _turn = self.turns.acquire().await;
         tokio::task::yield_now().await;
@@ -107,7 +105,7 @@ impl Gate {
     }
 }
 
-/// Refuses a Java class that names clients, because ACLs would apply to the wrong ones without it.
+/// Rejects a custom principal builder, without which ACLs would match the wrong clients.
 pub(super) fn check_principal_builder(settings: &Settings) -> Result<(), SettingError> {
     const KEY: &str = "principal.builder.class";
     match settings.text(KEY) {

@@ -1,4 +1,4 @@
-//! Remembers across restarts which authorities have a revocation list.
+//! Persists which certificate authorities have a revocation list (CRL).
 //!
 //! With `ssl.crl.partial=true` an authority may have none, so a file that has lost a list would let in
 //! all whom that list revokes. A running node compares a new file with the one that it has. A starting
@@ -35,7 +35,7 @@ fn read(config: &BrokerConfig) -> Result<BTreeMap<String, ListedAuthorities>, Se
     Ok(noted)
 }
 
-/// Refuses a listener that is about to open without a list that it had.
+/// Fails if a listener would open without a CRL that it had before.
 pub(super) fn check(gate: &Gate, config: &BrokerConfig) -> Result<(), SettingError> {
     let Some(tls) = gate.tls.as_ref().filter(|tls| listed_authorities(tls).is_some()) else { return Ok(()) };
     match read(config)?.get(&gate.listener).and_then(|before| lost_list(tls, before)) {
@@ -49,7 +49,7 @@ pub(super) fn check(gate: &Gate, config: &BrokerConfig) -> Result<(), SettingErr
 }
 
 impl Authentication {
-    /// Notes the lists that the open listeners have now.
+    /// Persists which CRLs the open listeners have.
     pub fn note_listed_authorities(&self, config: &BrokerConfig) -> Result<(), SettingError> {
         let of_gate = |gate: &Gate| Some((gate.listener.clone(), listed_authorities(gate.tls.as_ref()?)?));
         let current: Vec<_> = self.gates().iter().filter_map(|gate| of_gate(gate)).collect();
@@ -68,6 +68,6 @@ impl Authentication {
             );
         }
         fs::write_atomically(&path(config), lines.concat().as_bytes())
-            .map_err(|error| SettingError(format!("cannot note which authorities have a revocation list: {error}")))
+            .map_err(|error| SettingError(format!("cannot record which authorities have a revocation list: {error}")))
     }
 }

@@ -1,7 +1,7 @@
-//! What a node needs to know who its clients are, and to prove to other nodes who it is.
+//! Authenticates a node's clients, and the node itself to other nodes.
 //!
-//! Each secured listener has a [`Gate`], through which `net::handshake` and `net::login` lead its
-//! connections. A PLAINTEXT listener has none, and pays for nothing here.
+//! Each secured listener has a [`Gate`], which holds the state for TLS handshakes and SASL
+//! authentication. A PLAINTEXT listener has none, and no overhead.
 //!
 //! Invariant: a secured listener opens only with its gate.
 //!
@@ -46,8 +46,7 @@ impl Authentication {
         Arc::new(Authentication { outgoing, gates: Mutex::default(), stored_users: OnceLock::new(), reload_wanted: Notify::new() })
     }
 
-    /// Takes the configs and the users that the node has found on its disk. Returns an error if it
-    /// could not connect to other nodes with them.
+    /// Loads the stored configs and users. Fails if the inter-node credentials are unusable.
     pub fn load(&self, config: &Arc<BrokerConfig>, users: ScramImage) -> Result<(), SettingError> {
         self.stored_users.get_or_init(|| users);
         self.outgoing.start(config);

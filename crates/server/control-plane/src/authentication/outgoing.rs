@@ -17,7 +17,7 @@ use crate::config::BrokerConfig;
 
 type Loaded = Result<Credentials, SettingError>;
 
-/// A node that is its whole cluster connects to nobody, so it runs even if these are errors.
+/// The credentials for connecting to other nodes. A single-node cluster tolerates errors here.
 #[derive(Debug)]
 pub struct Outgoing {
     brokers: watch::Sender<Loaded>,
@@ -69,7 +69,7 @@ impl Outgoing {
         self.replace(config, true);
     }
 
-    /// Credentials that cannot be read stay as they were.
+    /// Reloads the credentials, and keeps the old ones on an error.
     fn replace(&self, config: &Arc<BrokerConfig>, keeps_certificates: bool) {
         let old = std::mem::replace(&mut *self.config.lock(), Arc::clone(config));
         if !config.differences(&old).any(|name| name.contains("ssl.") || name.contains("sasl.")) {

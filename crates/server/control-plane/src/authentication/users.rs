@@ -1,5 +1,4 @@
-//! Finds SCRAM users and delegation tokens in the metadata. There is no second cache, so a change
-//! counts from the next login on.
+//! Looks up SCRAM users and tokens in the metadata image, so changes apply at the next login.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! Holds the polls of the brokers until the balancer wants something of them.
+//! The registry of brokers' long polls, which wait until the balancer has a command.
 //!
-//! Invariant: an order stays until its report has come, because a poll may outlast its connection.
+//! Invariant: a command is kept until its report arrives, as a poll may outlive its connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::poll::{Answer, Order, Poll, Report};
 
-/// A poll is answered well before its broker would give the connection up.
+/// The maximum duration of a poll, well below the broker's connection timeout.
 const HOLD: Duration = Duration::from_secs(20);
 /// How long a round waits for a broker's report.
 const REPORT_WITHIN: Duration = Duration::from_secs(3);
@@ -23,8 +23,7 @@ struct Papers {
     number: i64,
     orders: BTreeMap<i32, Order>,
     reports: BTreeMap<i32, Report>,
-    /// The brokers that have missed an order and have not polled since, such as Apache Kafka's. Nobody
-    /// waits for them.
+    /// Brokers that missed a command and have not polled since (e.g. Kafka's). Not waited for.
     silent: BTreeSet<i32>,
 }
 
@@ -32,7 +31,7 @@ struct Papers {
 pub struct Desk(watch::Sender<Papers>);
 
 impl Desk {
-    /// Takes a broker's report, and waits for its next order.
+    /// Stores a broker's report, and waits for its next command.
     pub async fn answer(&self, poll: Poll, image: &MetadataImage) -> Answer {
         let id = poll.broker_id;
         if image.cluster.broker(id).is_none_or(|broker| broker.epoch != poll.broker_epoch) {
@@ -50,13 +49,12 @@ impl Desk {
         Answer(Ok(timeout(HOLD, order).await.ok().flatten()))
     }
 
-    /// Prepares for an epoch of the quorum, in which no earlier report counts.
+    /// Starts a new quorum epoch, which invalidates earlier reports.
     pub fn open(&self, epoch: i32) {
         self.0.send_replace(Papers { number: i64::from(epoch) << 32, ..Papers::default() });
     }
 
-    /// Has each of these brokers send replicas to these directories, and returns the reports that come
-    /// in time.
+    /// Sends directory moves to brokers, and returns the reports that arrive in time.
     pub async fn ask(
         &self,
         orders: BTreeMap<i32, Vec<(Name, String)>>,

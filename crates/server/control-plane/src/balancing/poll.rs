@@ -1,9 +1,10 @@
-//! What the balancer and a broker tell each other.
+//! The long-poll protocol between the brokers and the balancer.
 //!
-//! A controller has no login for the brokers' listeners, so it cannot send DescribeLogDirs and
-//! AlterReplicaLogDirs. Each broker therefore keeps a [`Poll`] waiting at the active controller, which
-//! answers with an [`Order`]; the next poll brings the [`Report`]. Both travel in a tagged field of an
-//! AssignReplicasToDirs without directories, to which Apache Kafka responds with nothing.
+//! A controller has no credentials for the brokers' listeners, so it cannot send DescribeLogDirs
+//! and AlterReplicaLogDirs. Each broker therefore keeps a [`Poll`] waiting at the active
+//! controller, which answers with an [`Order`]; the next poll brings the [`Report`]. Both travel in
+//! a tagged field of an AssignReplicasToDirs without directories, to which Apache Kafka responds
+//! with nothing.
 
 use bytes::Bytes;
 use ottla_balance::Name;
@@ -11,7 +12,7 @@ use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, TaggedField,
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
-/// A layout may grow at its end. Any other change needs another tag.
+/// The tagged field's number. Fields may be appended; other changes need a new tag.
 const TAG: u32 = 10_020;
 
 pub struct Poll {
@@ -20,7 +21,7 @@ pub struct Poll {
     pub report: Option<Report>,
 }
 
-/// Asks for a report, after these replicas have been sent to these directories.
+/// Tells a broker to move replicas between log directories and then send a report.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Order {
     pub number: i64,
@@ -31,20 +32,20 @@ pub struct Order {
     pub metadata_offset: i64,
 }
 
-/// The response to a poll. Without an order the broker only polls again.
+/// The response to a poll. Without a command, the broker just polls again.
 pub struct Answer(pub Result<Option<Order>, ErrorCode>);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
-    /// That of the order.
+    /// The sequence number of the command that this report answers.
     pub number: i64,
-    /// One for each of the order's directories.
+    /// One error code for each directory in the command.
     pub error_codes: Vec<i16>,
-    /// The broker's default, which a controller's file may lack.
+    /// The broker's default `min.insync.replicas`, which the controller may not know.
     pub min_isr: i32,
-    /// Whether the broker's file limits the moves between its directories.
+    /// Whether the broker's properties throttle moves between log directories.
     pub has_directory_rate: bool,
-    /// Empty while a disk does not answer.
+    /// Empty while a disk is unresponsive.
     pub directories: Vec<Directory>,
 }
 
@@ -70,7 +71,7 @@ pub struct Replica {
     pub end: i64,
 }
 
-/// Encodes at most one value. What cannot be encoded is left out, so the broker counts as silent.
+/// Encodes an optional value. On an error it is omitted, so the broker counts as silent.
 fn tagged<T>(value: Option<&T>, write: fn(&T, &mut Writer) -> Result<(), EncodeError>) -> TaggedFields {
     let (mut writer, mut fields) = (Writer::new(), TaggedFields::default());
     let is_written = value.is_some_and(|value| write(value, &mut writer).is_ok());
@@ -78,7 +79,7 @@ fn tagged<T>(value: Option<&T>, write: fn(&T, &mut Writer) -> Result<(), EncodeE
     fields
 }
 
-/// Returns `None` without the tag, and then the value if it can be read.
+/// Returns `None` if the tag is absent, and `Some(None)` if it has no readable value.
 fn untagged<T>(fields: &TaggedFields, read: fn(&mut Reader) -> Result<T, DecodeError>) -> Option<Option<T>> {
     fields.as_slice().iter().find(|field| field.tag == TAG).map(|field| read(&mut Reader::new(field.data.clone())).ok())
 }
@@ -136,7 +137,7 @@ impl Order {
             Ok((Name { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
         };
         let (number, deletes_strays, directories) = (from.i64()?, from.bool()?, from.array(true, "directories", directory)?);
-        // An earlier controller sends neither. It permits the deletion without `balancer.delete.strays`.
+        // Older controllers omit both, and allow deletion without `balancer.delete.strays`.
         let (metadata_offset, stored) = (from.i64().unwrap_or(-1), from.i32().ok());
         Ok(Order { number, deletes_strays: stored.filter(|_| deletes_strays), directories, metadata_offset })
     }

@@ -1,7 +1,7 @@
 //! Shows what the balancer does: as JSON for `ottla cluster balancer status`, `ottla health` and the
 //! console, and as metrics.
 //!
-//! Invariant: a balancer whose round is overdue is called stalled, whatever it last saw.
+//! Invariant: a balancer with an overdue round is always reported as stalled.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::MutexGuard;
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use crate::config::BrokerConfig;
 use crate::config::balancer::{BalancerConfig, misspelt};
 
-/// The most planned moves that are listed, and the most that have ended.
+/// The maximum number of planned moves listed, and likewise of finished ones.
 pub const LISTED: usize = 100;
 
 pub const TO_ACT: &str =
@@ -36,7 +36,7 @@ pub fn millis(time: Duration) -> u64 {
 #[derive(Clone)]
 pub struct Begun {
     pub one: Move,
-    /// Monotonic.
+    /// The monotonic start time.
     pub since_ms: u64,
     pub copied: u64,
     /// Why it has stalled, or was abandoned.
@@ -49,7 +49,7 @@ struct Ended {
     timestamp_ms: i64,
 }
 
-/// What the last round has seen.
+/// The results of the balancer's last round.
 #[derive(Default)]
 pub struct Sight {
     pub moving: Vec<Begun>,
@@ -58,15 +58,14 @@ pub struct Sight {
     pub planned_moves: usize,
     pub planned_bytes: u64,
     pub unmended: Vec<Hindrance>,
-    /// When each loss is healed, in monotonic milliseconds.
+    /// When re-replication starts for each loss, in monotonic milliseconds.
     pub timers: Vec<(Reason, u64)>,
     pub notes: Vec<String>,
 }
 
 #[derive(Default)]
 pub struct Shown {
-    /// When the next round must have ended, in monotonic milliseconds. `None` unless this node is the
-    /// active controller.
+    /// The next round's monotonic deadline. `None` unless this is the active controller.
     pub overdue_at_ms: Option<u64>,
     /// `None` before the first round.
     pub sight: Option<Sight>,
@@ -85,7 +84,7 @@ pub fn counted(moves: usize) -> String {
     format!("{moves} move{}", if moves == 1 { "" } else { "s" })
 }
 
-/// Returns whether a hindrance needs a person. The others pass, or leave only a skew.
+/// Returns whether an obstacle needs an operator. Others are temporary or only leave a skew.
 pub fn is_blocking(it: &Hindrance) -> bool {
     it.trouble.is_serious() && it.trouble != Trouble::Paused && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
 }
@@ -102,7 +101,7 @@ impl Shown {
         self.ended.push_back(Ended { elapsed_ms: monotonic_ms.saturating_sub(begun.since_ms), begun, timestamp_ms });
     }
 
-    /// Returns one of [`STATES`], what follows "The balancer", and the next step.
+    /// Returns one of [`STATES`], a phrase that completes "The balancer", and advice.
     fn state(&self, config: &Result<BalancerConfig, ConfigError>, now_ms: u64) -> (&'static str, String, Option<String>) {
         let advice = |text: &str| Some(text.to_owned());
         let rules = match config {

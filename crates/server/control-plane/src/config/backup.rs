@@ -17,8 +17,7 @@ const CONNECT_CONFIGS: &str = ".*connect.*config.*|mm2-configs.*";
 
 pub struct BackupConfig {
     pub interval: Duration,
-    /// How long the last backup may hold up a stop. The default is below the ten seconds after which
-    /// Docker kills.
+    /// How long the final backup may delay a shutdown. The default is below Docker's 10 s.
     pub shutdown_timeout: Duration,
     secret_topics: Pattern,
     has_default_topics: bool,
@@ -59,8 +58,7 @@ impl BackupConfig {
     }
 }
 
-/// Returns whether a topic is the one for configs among Connect's three, which are named after the
-/// workers' `group.id` by default.
+/// Recognizes Connect's config topic by its two siblings, all named after the `group.id`.
 fn is_of_workers(topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
     let Some((stem, "" | "s" | "-java" | "s-java")) = topic.rsplit_once("config") else { return false };
     [["offsets", "offset"], ["status", "statuses"]].iter().all(|words| words.iter().any(|word| exists(&format!("{stem}{word}"))))

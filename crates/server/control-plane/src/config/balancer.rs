@@ -15,7 +15,7 @@ use ottla_wire::common::suggest;
 
 type Properties = BTreeMap<String, String>;
 
-/// A shorter time is more likely a mistake in the unit.
+/// The valid range of durations. Less than a second is probably a unit mistake.
 const TIMES_MS: RangeInclusive<u64> = 1000..=i64::MAX as u64;
 
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub struct BalancerConfig {
 }
 
 impl Default for BalancerConfig {
-    /// An upgrade must not begin to move data, and a stray may have a record's last copy.
+    /// The defaults are passive: an upgrade must not move data or delete a stray's only copy.
     fn default() -> BalancerConfig {
         let rules = Rules { mode: Mode::Advise, ..Rules::default() };
         BalancerConfig { rules, timers: Timers::default(), bytes_per_second: 50 << 20, excluded: None, delete_strays: false }
@@ -67,8 +67,8 @@ impl BalancerConfig {
         })
     }
 
-    /// Reads what is stored as it is. Other dynamic configs are skipped if they are invalid, but that
-    /// would move the very topics that somebody has tried to exclude.
+    /// Merges the stored settings over the file. Invalid ones are an error, because skipping them
+    /// could move topics that an operator meant to exclude.
     pub fn in_effect(file: &Properties, stored: &StoredSettings) -> Result<BalancerConfig, ConfigError> {
         let set =
             NAMES.iter().zip(stored).filter_map(|(name, value)| Some(((*name).to_owned(), value.as_ref().or(file.get(*name))?.clone())));
@@ -89,11 +89,11 @@ pub fn stored_bits(stored: &StoredSettings) -> i32 {
     stored.iter().rev().fold(0, |bits, value| bits << 1 | i32::from(value.is_some()))
 }
 
-/// Returns the rate at which strays are compared, which is the stored one or the default. A controller
-/// has permitted their deletion while the settings `ordered_with` were stored.
+/// Returns the rate for comparing strays before deletion: the stored one or the default.
+/// `ordered_with` identifies the settings stored when the controller allowed the deletion.
 ///
-/// Returns `None` if the stored settings forbid it now, or one of those is gone. The controller's file
-/// then counts in its place, and a balancer that it turns off sends no further order.
+/// Returns `None` if the stored settings forbid it now, or one of those is gone. The controller's
+/// file then counts in its place, and a balancer that it turns off sends no further command.
 pub fn comparison_rate(image: &MetadataImage, ordered_with: i32) -> Option<u64> {
     let stored = Some(stored_settings(image)).filter(|stored| ordered_with & !stored_bits(stored) == 0)?;
     let [mode, .., delete_strays] = NAMES;

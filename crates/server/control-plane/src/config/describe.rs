@@ -24,8 +24,7 @@ use crate::loggers;
 
 type Properties = BTreeMap<String, String>;
 
-/// The error code of a refusal and its text for the client. Without a text, the code's own text is
-/// used.
+/// An error code and an optional message that overrides the code's default.
 type Refusal = (ErrorCode, Option<String>);
 
 /// Describes one resource of a DescribeConfigs request.
@@ -149,8 +148,7 @@ impl Describer<'_> {
         self.overridden(config::group(), set, GROUP, inherited, synonyms)
     }
 
-    /// Returns the configs of a resource. Each value is the one that is set on the resource, or
-    /// else the `inherited` one, or else the definition's default.
+    /// Resolves each config from the resource, then `inherited`, then the default.
     fn overridden(
         &self,
         definitions: &config::ConfigDef,
@@ -221,8 +219,7 @@ impl Describer<'_> {
         }
     }
 
-    /// Returns every place in which a broker config is set, under any of its names. The places with
-    /// higher priority come first.
+    /// Returns all sources and synonyms that set a broker config, highest priority first.
     fn broker_synonyms(&self, name: &str, is_sensitive: bool) -> Vec<DescribeConfigsSynonym> {
         let names = synonyms::of_broker_config(name);
         let layers =
@@ -243,8 +240,7 @@ impl Describer<'_> {
     }
 }
 
-/// Returns the definition from which a broker config has its type. For a listener's config this is
-/// the definition without the listener's prefix.
+/// Returns a broker config's definition, ignoring any listener prefix.
 fn broker_definition(name: &str) -> Option<&'static Definition> {
     let exact = |name: &str| config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
     exact(name).or_else(|| synonyms::of_broker_config(name).into_iter().find_map(exact))
@@ -258,8 +254,7 @@ fn synonym(name: &str, value: Option<String>, source: i8) -> DescribeConfigsSyno
     DescribeConfigsSynonym { name: name.to_owned(), value, source, ..Default::default() }
 }
 
-/// Returns a value's text as it is after parsing, without blanks and repetitions. Returns the text
-/// itself if it cannot be parsed.
+/// Returns a value without blanks and duplicates, or unchanged if it cannot be parsed.
 fn normalised(definition: &Definition, text: &str) -> String {
     let value = definition.parse(text).or_else(|_| ConfigValue::parse(definition.name, definition.config_type, text));
     match (definition.config_type, value) {

@@ -35,7 +35,7 @@ type Properties = BTreeMap<String, String>;
 /// Most configs of a listener must be set for each broker. These may also be set for all brokers.
 const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
 
-/// The configs with these prefixes change together, so that no listener opens with half of its security.
+/// Configs with these prefixes change atomically, so that no listener is half secured.
 const LISTENER_PREFIXES: [&str; 5] = ["listener", "advertised.listeners", "ssl.", "sasl.", "principal."];
 
 const TIMESTAMP_TYPE: &str = "log.message.timestamp.type";
@@ -44,14 +44,13 @@ const REFUSES_RECORDS: &str = "; topics without a message.timestamp.type of thei
 /// Thread counts that one change may at most double or halve.
 const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
 
-/// The dynamic configs that a running broker does not follow, and what the log says of a change. The
-/// listeners report their own.
+/// Dynamic configs (other than listeners') that need a restart, with their warnings.
 const READ_AT_START: [(&str, &str); 2] = [
     ("num.replica.fetchers", "counts only after a restart of this broker"),
     ("num.recovery.threads.per.data.dir", "counts only after a restart of this broker, and only in its properties file"),
 ];
 
-/// A part of the node that can refuse a change of the configs.
+/// A component that can reject a config change.
 pub trait Reconfigurable: std::fmt::Debug + Send + Sync {
     fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String>;
 }
@@ -72,7 +71,7 @@ impl Entry {
 /// The configs for all brokers, and then those for this one.
 type Layers = [BTreeMap<String, Entry>; 2];
 
-/// The stored configs that are valid one by one, and the errors for the log.
+/// The stored configs that are individually valid, and the errors to log.
 #[derive(Debug, Default, PartialEq)]
 struct Reading {
     layers: Layers,
@@ -127,7 +126,7 @@ impl DynamicConfig {
         }
     }
 
-    /// Has [`DynamicConfig::validate`] ask `part` too.
+    /// Adds `part` to the checks of [`DynamicConfig::validate`].
     #[doc(hidden)]
     pub fn validate_with(&self, part: Arc<dyn Reconfigurable>) {
         self.reconfigurable.get_or_init(|| AssertUnwindSafe(part));
@@ -172,8 +171,7 @@ impl DynamicConfig {
             && of_log.message_timestamp_type == self.log_config(image, topic).message_timestamp_type
     }
 
-    /// Returns the configs of `topic`: those that `image` sets on it, and the current ones of this
-    /// node for all others.
+    /// Returns a topic's log config: its overrides in `image` on top of this node's defaults.
     pub fn log_config(&self, image: &MetadataImage, topic: &str) -> Arc<LogConfig> {
         let resource = ConfigResource { type_: ConfigResourceType::Topic, name: topic.to_owned() };
         let none = Properties::new();
@@ -238,7 +236,7 @@ impl DynamicConfig {
                 };
                 let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_reference(text));
                 if value.is_err() && is_reference(text) && self.static_config.is_broker() {
-                    let advice = "mend or delete it before one of them runs";
+                    let advice = "fix or delete it before one of them runs";
                     reading.errors.insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {FALL_BACK}; {advice}"));
                 }
                 let entry = match value {
@@ -286,7 +284,7 @@ impl DynamicConfig {
             reached = (layers, current);
             Ok(())
         };
-        // One change may make room for another.
+        // Repeat, because one change may make another valid.
         loop {
             let before = steps.len();
             steps.retain(|names| take(names, None).is_err());
@@ -308,8 +306,7 @@ impl DynamicConfig {
         self.overridden(entries.map(|(name, entry)| (name.clone(), entry.value.clone())).collect(), &texts(layers).each_ref())
     }
 
-    /// Checks whether these configs would be valid as all the configs that are set for this broker
-    /// (`per_broker`) or for all brokers.
+    /// Validates the full set of dynamic configs for this broker (`per_broker`) or the cluster.
     pub fn validate(&self, configs: &Properties, per_broker: bool) -> Result<(), ConfigError> {
         let none = |names: BTreeSet<&str>, text: &str| {
             if names.is_empty() {
@@ -430,7 +427,7 @@ fn refused(reason: &str) -> ConfigError {
 }
 
 impl DynamicConfig {
-    /// Logs the warnings that the publication of a first `image` would.
+    /// Logs the config warnings for `image`, as its first publication would.
     #[doc(hidden)]
     pub fn mention_all(&self, image: &MetadataImage) {
         self.mentions.tell(image, &self.static_config, image.configs.iter().map(|(resource, _)| resource));
@@ -496,8 +493,7 @@ fn is_per_broker(name: &str) -> bool {
     }
 }
 
-/// Checks that every value has the type and the bounds of its config, and needs nothing that this
-/// program does not have.
+/// Checks each value's type and bounds, and that it needs no unsupported feature.
 fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
     super::structured::check(configs)?;
     let text_of = |name: &str| {
@@ -535,8 +531,7 @@ mod tests {
         DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&properties).expect("valid")))
     }
 
-    /// Returns an image in which these configs are set. Each has the id of a broker or an empty
-    /// text, its name and its value.
+    /// Returns an image with these configs, given as (broker id or "", name, value).
     fn image(configs: &[(&str, &str, &str)]) -> MetadataImage {
         let mut delta = MetadataDelta::new(Arc::default());
         for (broker, name, value) in configs {

@@ -71,8 +71,7 @@ pub(super) fn endpoints(texts: &[String], protocols: &Protocols, distinct_ports:
     Ok(endpoints)
 }
 
-/// Checks that two listeners have the same port only if one has an IPv4 address and the other an
-/// IPv6 address.
+/// Rejects duplicate ports, except for one IPv4 and one IPv6 listener.
 fn check_ports(endpoints: &[Endpoint], all: &str) -> Result<(), String> {
     let mut by_port: HashMap<u16, Vec<&Endpoint>> = HashMap::new();
     for endpoint in endpoints.iter().filter(|endpoint| endpoint.port != 0) {
@@ -129,7 +128,7 @@ pub(super) fn inter_broker_listener_name(
     Ok(name)
 }
 
-/// Returns `connections.max.idle.ms`. A negative value means centuries.
+/// Returns `connections.max.idle.ms`. A negative value is effectively unlimited.
 pub fn connections_max_idle(config: &BrokerConfig) -> Duration {
     Duration::from_millis(u64::try_from(config.connections_max_idle_ms).unwrap_or(u64::MAX / 1_000_000))
 }

@@ -1,5 +1,4 @@
-//! Computes the configs of a topic's logs: those that are set on the topic, and the node's defaults
-//! for all others.
+//! Computes a topic's log config from its overrides and the node's defaults.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +34,7 @@ impl BrokerConfig {
         Arc::new(from_values(&values))
     }
 
-    /// Returns the configs of a tiered topic. [`LogConfig`] lacks them, because programs construct that.
+    /// Returns a topic's tiering config. Adding it to [`LogConfig`] would break the public API.
     #[doc(hidden)]
     pub fn tier_config(&self, image: &MetadataImage, topic: &str) -> TierConfig {
         let resource = ConfigResource::topic(topic);

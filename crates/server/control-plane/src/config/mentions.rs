@@ -1,4 +1,4 @@
-//! Logs warnings about stored configs that are unknown, have no effect, or that some nodes cannot follow.
+//! Warns about stored configs that are unknown, ignored, or not applied by some nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use ottla_wire::internal::sync::Mutex;
 
 use super::{BrokerConfig, stand_ins};
 
-/// What the log has said already.
+/// The config warnings that were already logged.
 #[derive(Debug, Default)]
 pub(super) struct Mentions {
     /// Each config is mentioned once, because thousands of topics may have it.

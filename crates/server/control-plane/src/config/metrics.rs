@@ -1,6 +1,6 @@
 //! The settings of the endpoint for metrics, which Kafka does not have. They are read at the start.
 //!
-//! Invariant: a setting that is meant to guard the endpoint guards it, or the node does not start.
+//! Invariant: if a security setting of the endpoint cannot take effect, the node does not start.
 
 use ottla_log::metadata::config::variables;
 use ottla_security::secret::Secret;
@@ -14,11 +14,11 @@ const PER_PARTITION_ENABLE: &str = "metrics.per.partition.enable";
 
 /// What the node's properties say about the endpoint, besides its address.
 pub struct MetricsConfig {
-    /// The node's `ssl.*`, before which `metrics.ssl.*` counts. `None` without TLS.
+    /// The node's `ssl.*` settings, overridden by `metrics.ssl.*`. `None` without TLS.
     pub tls: Option<Settings>,
     /// `USERNAME:PASSWORD`.
     pub login: Option<Secret>,
-    /// Whether single partitions have series.
+    /// Whether per-partition metrics are exported.
     pub per_partition: bool,
 }
 
@@ -43,7 +43,7 @@ impl MetricsConfig {
             _ => return Err(format!("{USERNAME} and {PASSWORD} must both have a value; set both, or remove both")),
         };
         Ok(MetricsConfig {
-            // Settings take any prefix in the way in which they take that of a mechanism.
+            // Reuse the SASL mechanism prefix lookup for the `metrics.` prefix.
             tls: (scheme == Some("https")).then(|| settings.of_mechanism("metrics")),
             login,
             per_partition: settings.boolean(PER_PARTITION_ENABLE, true).map_err(|error| error.to_string())?,

@@ -67,17 +67,14 @@ use crate::config::authorizer as access_settings;
 /// this config, and treats it as one of a plug-in.
 #[doc(hidden)]
 pub const METRICS_LISTENER: &str = "metrics.listener";
-/// The config that lets the header of a compressed batch stand for its records. Kafka does not have
-/// this one either.
+/// Validates compressed batches by their header alone. Not in Kafka.
 const TRUST_COMPRESSED_BATCHES: &str = "log.trust.compressed.batches";
-/// How long a file call may take before its directory fails. Kafka does not have this config either.
+/// How long a file call may take before its directory fails. Not in Kafka.
 const HANG_TIMEOUT: &str = "log.dir.hang.timeout.ms";
-/// The config with which a controller stops connecting to brokers to notice their death early. Kafka
-/// does not have this config either.
+/// Whether the controller connects to brokers to detect crashes early. Not in Kafka.
 #[doc(hidden)]
 pub const DEATH_WATCH_ENABLE: &str = "controller.death.watch.enable";
-/// The time that a new client of a secured listener has for its first message. Kafka does not have
-/// this config either.
+/// The timeout for a new client's first message on a secured listener. Not in Kafka.
 pub(crate) const FIRST_MESSAGE_TIMEOUT: &str = "connection.first.message.timeout.ms";
 
 /// The role of a node in its cluster.
@@ -194,7 +191,7 @@ pub struct BrokerConfig {
     /// The configs that were set, by name: those of the properties file and those that the node has
     /// added (see [`BrokerConfig::from_properties`]).
     originals: BTreeMap<String, String>,
-    /// Those of `originals` behind which certificates may be renewed, as they were written.
+    /// The unresolved provider references in `originals` that may yield renewed certificates.
     references: BTreeMap<String, String>,
     /// Whether the properties set the roles. Otherwise this program has chosen them.
     roles_are_given: bool,
@@ -228,8 +225,7 @@ impl BrokerConfig {
         let matters = |name: &str| is_known(name) && !directory_names::CONFIGS.contains(&name);
         let unresolved =
             config_providers::resolve_strictly(&mut originals, matters).map_err(|error| ConfigError::Config(error.to_string()))?;
-        // The id is checked before it is copied to the other name, so that an error contains the
-        // name from the properties.
+        // Validate before copying the id to its synonym, so that an error has the original name.
         if let (Some(definition), Some(id)) = (config::broker().get("node.id"), originals.get("node.id")) {
             definition.parse(id)?;
         }
@@ -290,7 +286,7 @@ impl BrokerConfig {
     /// added the missing ones.
     fn reparsed(originals: BTreeMap<String, String>, node: &BrokerConfig) -> Result<BrokerConfig, ConfigError> {
         let mut config = BrokerConfig::parse(originals, node.roles_are_given)?;
-        // A map that was set long ago must not undo the security that the properties have now.
+        // An old dynamic protocol map must not weaken the security set in the properties.
         let fixed = node.listeners.iter().map(|endpoint| &endpoint.listener).chain(&node.controller_listener_names);
         config.protocols.extend(fixed.map(|listener| (listener.to_uppercase(), node.security_protocol(listener))));
         Ok(config)
@@ -657,8 +653,7 @@ fn is_open_extension(name: &str) -> bool {
     topic_policy::NAMES.contains(&name) || balancer::NAMES.contains(&name)
 }
 
-/// Returns whether this program knows a config, or whether it belongs to a plug-in that is refused
-/// elsewhere.
+/// Returns whether a config is known, or belongs to a plug-in that is rejected elsewhere.
 fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
     [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE].contains(&name)
@@ -684,8 +679,7 @@ fn unknown_config(name: &str) -> String {
     format!("unknown configuration '{name}' is ignored{hint}")
 }
 
-/// Returns warnings about the settings that a node does not know, and about those that it knows but
-/// ignores.
+/// Returns warnings about unknown and ignored settings.
 fn warnings(originals: &BTreeMap<String, String>) -> Vec<String> {
     let mut warnings = Vec::new();
     let unknown: Vec<&String> = originals.keys().filter(|name| !is_known(name) && !tiering::has_own_prefix(originals, name)).collect();

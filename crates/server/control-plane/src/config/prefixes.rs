@@ -1,7 +1,6 @@
-//! Finds the settings that reach no listener because their name is slightly wrong: in the listener,
-//! in the SASL mechanism or in the config itself.
+//! Detects listener settings with a misspelt listener, SASL mechanism or config name.
 //!
-//! Differs: Kafka ignores them. Here one that would keep somebody out is refused, and the log names
+//! Differs: Kafka ignores them. Here one that would restrict access is rejected, and the log names
 //! the others. Nodes often share a file, so the settings of a listener that only
 //! `listener.security.protocol.map` knows are never refused.
 
@@ -11,10 +10,10 @@ use ottla_wire::internal::SharedSort;
 
 use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, is_known};
 
-/// Without it, the whole realm gets in, and `kafka/ANYTHING` is the user `kafka`.
+/// Without these rules the whole realm is accepted, and `kafka/ANYTHING` is the user `kafka`.
 const KERBEROS_RULES: &str = "sasl.kerberos.principal.to.local.rules";
 
-/// The beginnings of the configs without which a listener lets in more clients.
+/// The name prefixes of the configs that restrict access to a listener.
 const GUARDS: [&str; 16] = [
     "connections.max.reauth.ms",
     "max.connection",
@@ -34,8 +33,7 @@ const GUARDS: [&str; 16] = [
     "ssl.truststore.location",
 ];
 
-/// The configs whose absence nobody notices, because every client still gets in. A name that is
-/// nearly one of these is refused.
+/// Access restrictions whose absence causes no visible error. Near-miss names are rejected.
 const SILENT_GUARDS: [&str; 7] = [
     "authorizer.class.name",
     KERBEROS_RULES,
@@ -60,10 +58,10 @@ const PER_LISTENER: [&str; 6] = [
 /// that a node need not open. That is not worth a warning.
 const GENERATED_MAP: &str = "SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:SSL";
 const GENERATED_SPARE: &str = "listener.name.ssl.ssl.client.auth";
-/// The super user by which those properties are known after the map has been changed.
+/// The super user that identifies generated properties even if the map was edited.
 const GENERATED_USER: &str = "User:ottla-node";
 
-/// Returns a warning for each setting that reaches no listener, or refuses it.
+/// Warns about, or rejects, each setting that applies to no listener.
 pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
     let is_generated = config.originals().get("listener.security.protocol.map").is_some_and(|map| map.trim() == GENERATED_MAP);
@@ -77,8 +75,8 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
     Ok(warnings)
 }
 
-/// Recognises a generated setting for a listener that the user has replaced, unless the replacement
-/// has lost its guard. A listener with SASL but without logins lets nobody in.
+/// Recognizes a generated setting for a listener that the user replaced, unless the new one lacks
+/// the restriction. A SASL listener without credentials accepts nobody.
 fn is_left_over(config: &BrokerConfig, name: &str) -> bool {
     let is_set = |name: &str| config.originals().contains_key(name);
     let is_guarded = |endpoint: &Endpoint| {
@@ -90,14 +88,14 @@ fn is_left_over(config: &BrokerConfig, name: &str) -> bool {
         && (is_login || (name == GENERATED_SPARE && config.listeners.iter().all(is_guarded)))
 }
 
-/// A setting that reaches no listener.
+/// A setting that applies to no listener.
 struct Stray {
     problem: String,
-    /// Whether it may be meant to keep somebody out of a listener of this node.
+    /// Whether it may be meant to restrict access to a listener of this node.
     may_be_meant: bool,
 }
 
-/// Recognises an unknown name that is nearly that of a guard which is not set.
+/// Recognizes a misspelling of an access restriction that is not set.
 fn misspelt(config: &BrokerConfig, name: &str) -> Option<Stray> {
     let base = variables::without_prefixes(name);
     if is_known(name) {
@@ -144,18 +142,18 @@ fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
     let protocol = config.security_protocol(listener);
     let is_read = guard.is_some_and(|guard| reads(protocol, guard));
     if !is_known(base) {
-        // Without a guard in it, the name is listed with the other unknown ones.
+        // Names that do not restrict access are listed with the other unknown configs.
         let problem = format!("a listener has no setting '{rest}'; the name of a SASL mechanism is in lower case, as in scram-sha-256");
         return (is_known(name) || guard.is_some()).then_some(Stray { problem, may_be_meant: is_read });
     }
     if !base.starts_with("ssl.") && !base.starts_with("sasl.") && !PER_LISTENER.contains(&base) {
-        return Some(Stray { problem: format!("{base} counts only for the whole node, without a prefix"), may_be_meant: is_read });
+        return Some(Stray { problem: format!("{base} applies only to the whole node, without a prefix"), may_be_meant: is_read });
     }
     (!reads(protocol, base)).then(|| Stray { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
 }
 
-/// Kerberos's rules are a guard only where a listener has no other mechanism. Files that name
-/// GSSAPI beside another one start with a warning, whatever their Kerberos settings are.
+/// Kerberos rules are required only if a listener has no other mechanism. With GSSAPI and another
+/// mechanism, wrong Kerberos settings only cause a warning.
 fn is_needed(config: &BrokerConfig, guard: &str) -> bool {
     let has_only_gssapi = |endpoint: &Endpoint| {
         let settings = config.settings().of_listener(&endpoint.listener);

@@ -61,7 +61,7 @@ pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &Br
     Ok(())
 }
 
-/// Checks that a number comes only from a place that the operator has chosen, since it may be a PIN.
+/// Requires a provider that the operator has restricted, since a number may be a PIN.
 pub fn check_number(name: &str, text: &str, node: &BrokerConfig) -> Result<(), ConfigError> {
     use ConfigType::{Double, Int, Long, Short};
     if !has_reference(name, text, &Providers::new())
@@ -79,8 +79,7 @@ pub fn check_number(name: &str, text: &str, node: &BrokerConfig) -> Result<(), C
     }
 }
 
-/// Returns the references behind which certificates may be renewed, once `layers` have overridden
-/// the node's properties.
+/// Returns the references that may yield renewed certificates, after applying `layers`.
 pub(super) fn renewable(layers: &[&Properties], node: &BrokerConfig) -> Properties {
     let (mut all, mut providers) = (node.references.clone(), providers_of(&node.references));
     for (at, layer) in layers.iter().enumerate() {
@@ -161,7 +160,7 @@ fn limit(provider: &Properties) -> Option<&str> {
     provider.get(limit_key(provider)).map(|limit| limit.trim()).filter(|limit| !["", ".*"].contains(limit))
 }
 
-/// Limits `provider` to what the node's `own` providers of its kind reach, if all of those have limits.
+/// Restricts `provider` like the node's `own` providers of its kind, if all are restricted.
 fn within_limits(mut provider: Properties, own: &Providers) -> Properties {
     let key = limit_key(&provider);
     let limits: Option<Vec<&str>> = own.values().filter(|own| limit_key(own) == key).map(limit).collect();

@@ -58,8 +58,7 @@ impl NodeConfigSchema {
     }
 }
 
-/// Converts hours and minutes to milliseconds. A text that is not a number does not change, because
-/// it was never a valid config.
+/// Converts hours or minutes to milliseconds. A non-numeric (invalid) value is unchanged.
 fn in_milliseconds(text: &str, unit_ms: i64) -> String {
     match text.trim().parse::<i64>() {
         Ok(count) if unit_ms != 1 => count.saturating_mul(unit_ms).to_string(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 pub const URL: &str = "confluent.schema.registry.url";
 const CACHE_TTL: &str = "schema.validation.cache.ttl.ms";
-/// The beginnings of Confluent's names.
+/// The prefixes of Confluent's config names.
 const GROUPS: [&str; 5] =
     ["confluent.schema.registry.", "confluent.basic.auth.", "confluent.bearer.auth.", "confluent.ssl.", "confluent.missing."];
 

@@ -10,7 +10,7 @@ pub(super) const NAMES: [&str; 2] = [INTERVAL_MS, BYTES_PER_SECOND];
 
 #[derive(Clone, Copy)]
 pub struct ScrubConfig {
-    /// From the beginning of one scrub to that of the next. `None` if only operators start them.
+    /// The time between scrub starts. `None` if scrubs are only started manually.
     pub interval_ms: Option<u64>,
     /// For each log directory.
     pub bytes_per_second: u64,

@@ -1,10 +1,10 @@
-//! The values that stand in for stored configs that a node cannot apply.
+//! Safe fallback values for stored configs that a node cannot apply.
 //!
 //! Differs: Kafka falls back to the next default, which may delete records that the config keeps.
 
 use ottla_log::metadata::config::{self, ConfigValue, Definition};
 
-/// Returns the cautious value of a topic config, if it has one.
+/// Returns the safe fallback value of a topic config, if it has one.
 pub(super) fn of_topic_config(name: &str) -> Option<&'static str> {
     match name {
         "retention.ms" | "retention.bytes" => Some("-1"),
@@ -19,7 +19,7 @@ pub(super) fn of_topic_config(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns the cautious value of a broker config, if it has one.
+/// Returns the safe fallback value of a broker config, if it has one.
 pub(super) fn of_broker_config(name: &str) -> Option<&'static str> {
     match name {
         // A year.
@@ -28,12 +28,12 @@ pub(super) fn of_broker_config(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns the value of a config that is set on a topic, or its stand-in if `text` is invalid.
+/// Parses a topic's config value, or returns its fallback if `text` is invalid.
 pub(super) fn topic_value(definition: &Definition, text: &str) -> Option<ConfigValue> {
     definition.parse(text).ok().or_else(|| definition.parse(of_topic_config(definition.name)?).ok())
 }
 
-/// Returns what the log adds about a config that is ignored.
+/// Returns the suffix of the warning about an ignored config.
 pub(super) fn remark(stand_in: Option<&str>) -> String {
     stand_in.map(|value| format!("; to protect records, '{value}' applies until it is corrected")).unwrap_or_default()
 }

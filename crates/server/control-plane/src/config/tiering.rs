@@ -11,7 +11,7 @@ use ottla_wire::internal::Collect;
 use super::{BrokerConfig, SecurityProtocol};
 
 const TOPIC_BASED: &str = "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager";
-/// One client stands for Kafka's three. A later prefix overrides an earlier one.
+/// The prefixes of Kafka's three clients, merged into one here. Later prefixes win.
 const CLIENTS: [&str; 4] = ["common.client.", "admin.", "consumer.", "producer."];
 
 pub struct TieringConfig {
@@ -22,7 +22,8 @@ pub struct TieringConfig {
     pub retention_ms: i64,
     /// How long a writer waits to read its records back.
     pub consume_wait: Duration,
-    /// The listener and the login for `__remote_log_metadata`, unless they are the brokers' own.
+    /// The listener and the credentials for `__remote_log_metadata`, unless they are the brokers'
+    /// own.
     pub client: Option<(String, Credentials)>,
     pub warnings: Vec<String>,
 }

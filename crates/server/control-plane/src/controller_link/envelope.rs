@@ -66,7 +66,7 @@ fn seal_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, Enc
     })
 }
 
-/// Returns the controller's response to a request that was sealed in `version`.
+/// Decodes the controller's response to a request forwarded at `version`.
 pub(crate) fn open_response<Q: Request>(response: EnvelopeResponse, version: i16) -> Result<Q::Response, ErrorCode> {
     let mut reader = open_body(response, Q::API, version)?;
     Q::Response::decode(&mut reader, version).map_err(|_| ErrorCode::UnknownServerError)
@@ -77,7 +77,7 @@ fn open_body(response: EnvelopeResponse, api: Api, version: i16) -> Result<Reade
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => {}
         code @ (ErrorCode::NotController | ErrorCode::UnsupportedVersion) => return Err(code),
-        // Something is wrong between the two nodes, which the client's protocol has no word for.
+        // The client's protocol has no code for errors between the broker and the controller.
         _ => return Err(ErrorCode::UnknownServerError),
     }
     let mut reader = Reader::new(response.response_data.unwrap_or_default());
@@ -91,7 +91,7 @@ pub fn client(ctx: &RequestContext, request: &EnvelopeRequest) -> Result<Peer, E
     let address = request.client_host_address.as_ref();
     let ip = <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
     let ip = ip.map_err(|_| ErrorCode::InvalidRequest)?;
-    // An unknown key cannot be parsed, which is another error than a known one that may not travel.
+    // An unknown API key and a non-forwardable one get different errors.
     let key = request.request_data.first_chunk::<2>().map(|key| i16::from_be_bytes(*key)).and_then(Api::from_code);
     if !is_forwardable(key.ok_or(ErrorCode::UnsupportedVersion)?) {
         return Err(ErrorCode::InvalidRequest);

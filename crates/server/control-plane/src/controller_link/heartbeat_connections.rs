@@ -1,4 +1,4 @@
-//! Over which connections brokers send their heartbeats to this controller.
+//! Tracks the connections over which brokers send heartbeats to this controller.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

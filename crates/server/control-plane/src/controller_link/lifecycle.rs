@@ -105,7 +105,7 @@ impl Lifecycle {
     /// broker can lead partitions, and it should accept connections.
     pub async fn unfenced(&self) -> Result<(), ErrorCode> {
         let mut state = self.state.clone();
-        // An error means that the task has ended, which it only does in the other state.
+        // The task only ends after it has left the `Starting` state.
         let reached = state.wait_for(|state| *state != State::Starting).await.map_or(State::Starting, |state| *state);
         match reached {
             State::Running => {
@@ -157,7 +157,8 @@ impl Task {
             let image = Arc::clone(&images.borrow_and_update());
             let news = self.news(&image, &leader.borrow_and_update());
             let pause = if self.controller.broker_epoch() >= 0 && !news.wants_registration() {
-                // The news is in this image, so the controller must hear of an offset that contains it.
+                // Report this image's offset, because it contains the change that triggered the
+                // heartbeat.
                 self.send_heartbeat(&news, image.provenance.offset).await
             } else {
                 match self.register().await {

@@ -30,7 +30,7 @@ use super::patience::Patience;
 
 /// How long a request without a time limit of its own is tried. Source: `BrokerServer`.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
-/// How long to wait for news of the leader before the next attempt.
+/// How long to wait for a leader change before retrying.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long it may take to connect to a controller.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,7 +40,7 @@ const MAX_RESPONSE_BYTES: usize = 100 << 20;
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a leader may still respond after another one has been elected.
 const OLD_LEADER_PATIENCE: Duration = Duration::from_millis(500);
-/// How long a response is held back at most until this node knows of the change.
+/// The maximum time that a response waits for its change to be published locally.
 const PUBLICATION_LIMIT: Duration = Duration::from_secs(5);
 
 /// The leader of the metadata quorum, which is the active controller, as this node knows it.
@@ -49,12 +49,11 @@ pub struct QuorumLeader {
     /// -1 when none is known.
     pub id: i32,
     pub epoch: i32,
-    /// The host and port of its first controller listener; `None` while no leader is known, or when
-    /// it is this node.
+    /// The leader's first controller listener. `None` if the leader is unknown or this node.
     pub address: Option<(String, u16)>,
 }
 
-/// Why the active controller has not answered.
+/// Why a request to the active controller got no response.
 #[derive(Debug)]
 enum Unanswered {
     /// Another attempt may succeed.
@@ -92,7 +91,7 @@ pub fn connection_options(node_id: i32) -> ConnectionOptions {
     }
 }
 
-/// The way to the active controller; cheap to clone.
+/// The channel to the active controller. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ControllerLink {
     pub(crate) node_id: i32,
@@ -100,7 +99,7 @@ pub(crate) struct ControllerLink {
     pub(crate) connections: Arc<NodeConnections>,
     /// The last connection to an active controller in another process.
     last_connection: Arc<Mutex<Option<Connection>>>,
-    /// A quorum epoch, and the troubles with its leader.
+    /// A quorum epoch, and the recent failures of requests to its leader.
     troubles: Arc<Mutex<(i32, Troubles)>>,
     patience: Arc<Patience>,
     /// The offset of the last record that this node has published.
@@ -120,8 +119,7 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    /// Waits for news of the leader, or for a moment. Returns false when the time is up or the
-    /// quorum's thread has ended.
+    /// Waits briefly for a leader change. Returns false on timeout or if the quorum has stopped.
     pub(crate) async fn wait(&mut self) -> bool {
         let left = self.deadline.saturating_duration_since(Instant::now());
         !left.is_zero() && !matches!(timeout(RETRY_PAUSE.min(left), self.leader.changed()).await, Ok(Err(_)))
@@ -159,8 +157,7 @@ impl ControllerLink {
         Search { leader: self.leader.clone(), deadline: Instant::now() + time_limit.unwrap_or(self.time_limit) }
     }
 
-    /// Waits for work that another task has asked of the controller, as long as a client's request
-    /// may; see [`Patience`].
+    /// Waits a limited time for background work of the controller; see [`Patience`].
     pub(crate) async fn wait_briefly(&self, done: impl Future<Output = ()>) {
         let is_away = || {
             let leader = self.leader.borrow().id;
@@ -195,10 +192,9 @@ impl ControllerLink {
         }
     }
 
-    /// Has the log say why the active controller is of no use if that lasts, and when it is over.
+    /// Logs persistent failures to use the active controller, and the recovery.
     fn note(&self, asked: &QuorumLeader, address: (&str, u16), failure: Option<&Unanswered>) {
-        // A client chooses its own time limit, and learns of the failure. A controller that has been
-        // replaced does not matter any more.
+        // Do not log failures that a client sees itself, or those of a replaced controller.
         if self.client.is_some() || *self.leader.borrow() != *asked {
             return;
         }
@@ -214,7 +210,6 @@ impl ControllerLink {
         known.1.failed(address, format!("this node cannot work with the active controller, node {}: {cause}", asked.id));
     }
 
-    /// Makes one attempt.
     async fn ask<Q: Request>(
         &self,
         address: (&str, u16),
@@ -234,7 +229,7 @@ impl ControllerLink {
         if is_active { Ok(response) } else { Err(Unanswered::Lost("it is not the active controller".to_owned())) }
     }
 
-    /// Waits until the time of a request is up or another node than `asked` leads, and returns which.
+    /// Waits for the deadline or a leader change, and returns it as an error.
     async fn give_up(&self, asked: &QuorumLeader, deadline: Instant) -> Unanswered {
         let mut leader = self.leader.clone();
         let replaced = async {
@@ -250,8 +245,7 @@ impl ControllerLink {
         }
     }
 
-    /// Returns the connection for a request. One that waits for long must not hold up heartbeats, nor
-    /// what this broker needs for its work.
+    /// Picks a connection, so that slow requests do not delay heartbeats or internal ones.
     fn purpose(&self, api: Api) -> Purpose {
         match api {
             Api::BrokerRegistration | Api::BrokerHeartbeat => Purpose::Heartbeats,
@@ -271,8 +265,7 @@ impl ControllerLink {
         let Some(client) = &self.client else {
             return Ok(connection.send_within(request, self.response_limit).await.map_err(NodeError::from)?);
         };
-        // What the client sent goes on as it came. A request that the broker made out of another
-        // one has the highest common version.
+        // Forward at the client's version. Derived requests use the highest common version.
         let version = match client.api == Q::API {
             true => client.api_version,
             false => connection.version_of::<Q>().map_err(NodeError::from)?,
@@ -285,8 +278,7 @@ impl ControllerLink {
         })
     }
 
-    /// Returns the versions of an API that the active controller serves, or `None` if requests do not
-    /// go to another node.
+    /// Returns the remote controller's versions of an API, or `None` without one.
     pub(crate) fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
         let connection = self.last_connection.lock();
         let connection = connection.as_ref().filter(|_| self.leader.borrow().id != self.node_id)?;
@@ -297,7 +289,7 @@ impl ControllerLink {
     /// that a client which was told of a change finds it here.
     pub(crate) async fn catch_up(&self) {
         if timeout(PUBLICATION_LIMIT, self.read_committed()).await.is_err() {
-            tracing::warn!("this node is behind the active controller; a client may not find yet what it has changed");
+            tracing::warn!("this node lags behind the active controller; a client may not see its own change yet");
         }
     }
 

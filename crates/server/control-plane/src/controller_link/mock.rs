@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::link::QuorumLeader;
 
-/// One request. If nothing answers it, the connection ends.
+/// A request received by the mock. Without a response, the connection is closed.
 pub(crate) struct Asked {
     header: RequestHeader,
     body: Reader,

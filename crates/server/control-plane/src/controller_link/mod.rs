@@ -1,14 +1,12 @@
-//! What connects a broker with the active controller, wherever that runs.
+//! A broker's channel to the active controller, whether local or remote.
 //!
-//! | File | Holds |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`link`] | requests to the active controller in another process |
-//! | [`envelope`] | the form in which a client's request is passed on |
+//! | [`link`] | requests to a remote active controller |
+//! | [`envelope`] | forwarding of client requests |
 //! | [`lifecycle`] | a broker's registration, heartbeats and shutdown |
-//! | [`news`] | what a broker reports at once |
-//! | [`controller_registration`] | the same of a controller |
-//! | [`heartbeat_connections`] | the controller's view: which brokers are connected |
-//! | [`death_watch`] | how the controller notices that a broker's process has ended |
+//! | [`news`] | state changes that trigger an immediate heartbeat |
+//! | [`heartbeat_connections`] | the controller's view of which brokers are connected |
 
 pub mod envelope;
 pub mod heartbeat_connections;

@@ -1,4 +1,4 @@
-//! Decides what the controller must hear from a broker besides the regular heartbeats. Pure.
+//! Pure logic for what a broker reports to the controller between regular heartbeats.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use ottla_wire::protocol::messages::assign_replicas_to_dirs_request::{DirectoryD
 
 use crate::controller_link::link::QuorumLeader;
 
-/// What the controller waits to hear from this broker. A change of it is reported at once.
+/// The broker state whose change triggers an immediate heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct News {
     pub(crate) leader: QuorumLeader,
@@ -38,7 +38,7 @@ pub(crate) struct Place<'a> {
 }
 
 impl News {
-    /// Returns the news of the broker `(id, epoch)` that has read the metadata up to `image`.
+    /// Computes the state of the broker `(id, epoch)` from `image`.
     pub(crate) fn new(
         (id, epoch): (i32, i64),
         place: Place<'_>,

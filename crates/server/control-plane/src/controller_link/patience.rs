@@ -2,7 +2,7 @@
 //! such as creating a topic on demand. A short wait spares the client a retry and its pause. But the
 //! requests behind it on the connection wait too, and brokers must serve without a controller.
 //!
-//! Invariant: nobody waits while the controller is known to be away, or soon after a wait ran out.
+//! Invariant: no request waits while the controller is unreachable, or soon after a timeout.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,15 +10,14 @@ use std::time::Duration;
 use ottla_wire::internal::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-/// The longest wait. A controller that is silent for this time loses its place too, with the default
-/// of `controller.quorum.fetch.timeout.ms`.
+/// The maximum wait. It equals the default `controller.quorum.fetch.timeout.ms`.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// After a wait has run out, requests do not wait for this time.
+/// How long waiting stays disabled after a timeout.
 const IMPATIENCE: Duration = Duration::from_secs(30);
-/// How often a request that waits looks whether the controller is away.
+/// How often a waiting request checks whether the controller is unreachable.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What a node has learned of whether its controller is worth waiting for.
+/// A circuit breaker for waiting on the controller.
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
     /// The last attempt to reach a controller in another process has failed.
@@ -36,7 +35,7 @@ impl Patience {
         self.is_unreachable.load(Ordering::Relaxed)
     }
 
-    /// Waits for `done` while that is worth it. The work itself must run in another task.
+    /// Waits for `done` unless the breaker is open. The work must run in another task.
     pub(super) async fn wait(&self, is_away: impl Fn() -> bool, done: impl Future<Output = ()>) {
         let ran_out = || self.ran_out.lock();
         let (begun, mut done) = (Instant::now(), std::pin::pin!(done));

@@ -221,7 +221,7 @@ async fn a_broker_registers_until_it_may_and_then_reports_what_it_reads() {
             previous_broker_epoch: -1,
             incarnation_id: Uuid::from_u128(1 << 101),
         },
-        // Only news makes the broker send a heartbeat.
+        // Only state changes trigger a heartbeat in this test.
         heartbeat_interval: Duration::from_secs(3600),
         heartbeat_timeout: Duration::from_secs(5),
         registration_timeout: Duration::from_secs(60),

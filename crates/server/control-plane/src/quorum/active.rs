@@ -1,5 +1,5 @@
-//! The controller while this node leads the quorum: it decides about operations and writes the
-//! resulting records, and their answers wait here until the records are committed.
+//! Runs the controller while this node leads the quorum: executes operations, appends their
+//! records, and holds the responses until the records are committed.
 //!
 //! Invariant: it starts from the committed image and ends with the leadership, so that records
 //! which were never committed leave no trace. Source: Kafka's `QuorumController`.
@@ -30,12 +30,12 @@ use super::metadata_log::MetadataLog;
 const MAX_BATCH_BYTES: usize = 8 << 20;
 /// The most records in one batch of an operation that may write several.
 const MAX_DIVIDED_RECORDS: usize = 20_000;
-/// The same for configs, whose values can have 96 KiB each.
+/// The maximum number of config records in such a batch. Each value can have 96 KiB.
 const MAX_DIVIDED_CONFIGS: usize = 80;
 /// How long a periodic task waits after its records found no space on the disk.
 const RETRY_MS: u64 = 1000;
 
-/// How often the controller does what no client asks for.
+/// The intervals of the controller's periodic tasks.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Intervals {
     /// `leader.imbalance.check.interval.seconds`, or `None` if `auto.leader.rebalance.enable` is
@@ -117,12 +117,11 @@ impl ControllerParameters {
     }
 }
 
-/// What this node does as the controller.
+/// The state of this node's controller.
 pub(super) enum Controlling {
-    /// Nothing, because it does not lead.
+    /// Inactive, because this node is not the leader.
     No,
-    /// It was elected. Its controller starts once all records before its epoch are committed and
-    /// loaded into an image.
+    /// Elected, and waiting for all earlier records to be committed and loaded.
     Elected {
         epoch: i32,
         epoch_start_offset: i64,
@@ -131,17 +130,17 @@ pub(super) enum Controlling {
     Active(Box<ActiveController>),
 }
 
-/// What can be published after a commit.
+/// The batches and responses that a commit releases.
 #[derive(Default)]
 pub(super) struct Taken {
     pub(super) batches: Vec<ReplayedBatch>,
     pub(super) responses: Vec<WaitingResponse>,
-    /// The epoch of this node's controller if it waits for the image from now on.
+    /// The epoch of this node's controller, if it has just begun to wait for the image.
     pub(super) awaited_in: Option<i32>,
 }
 
 impl Controlling {
-    /// Takes what waits for the records below `high_watermark`.
+    /// Takes the batches and responses that are committed at `high_watermark`.
     pub(super) fn take_committed(&mut self, high_watermark: i64) -> Taken {
         match self {
             Controlling::Active(active) => active.take_committed(high_watermark),
@@ -156,15 +155,13 @@ impl Controlling {
     }
 }
 
-/// The active controller.
 pub(super) struct ActiveController {
     pub(super) controller: Controller,
     clock: Arc<dyn Clock>,
     epoch: i32,
     /// Batches that are in the log but not committed yet.
     uncommitted: VecDeque<ReplayedBatch>,
-    /// Answers that depend on records which are not committed yet, each with the end of those
-    /// records.
+    /// Responses that wait for a commit, each with the end offset that it needs.
     responses: VecDeque<(i64, WaitingResponse)>,
     /// The lines for the node's log that wait for their batches, each with its batch's offset.
     decisions: VecDeque<(i64, Decision)>,
@@ -177,7 +174,6 @@ pub(super) struct ActiveController {
 }
 
 impl ActiveController {
-    /// Returns the controller of this leader's epoch.
     fn new(controller: Controller, clock: Arc<dyn Clock>, epoch: i32, intervals: Intervals) -> ActiveController {
         let now = clock.monotonic_ms();
         ActiveController {
@@ -195,8 +191,7 @@ impl ActiveController {
         }
     }
 
-    /// Executes an operation that was submitted. A refusal is sent at once, any other answer after
-    /// everything before it is committed.
+    /// Executes an operation. A rejection is sent at once, a response after the commit.
     pub(super) fn serve(&mut self, submitted: SubmittedOperation, log: &mut MetadataLog) -> Result<(), QuorumError> {
         let SubmittedOperation { operation, quota, deadline_ms, awaits_publication, reply } = submitted;
         let refusal = if deadline_ms.is_some_and(|deadline_ms| self.clock.monotonic_ms() >= deadline_ms) {
@@ -324,7 +319,7 @@ impl ActiveController {
             self.next_unclean_election_ms = now.saturating_add(if has_more { 0 } else { self.intervals.unclean_election_ms });
         }
         if now >= self.next_no_op_ms(has_followers) {
-            // The others can tell by it that they still follow the log (KIP-835).
+            // The NoOpRecord lets followers verify that they are still replicating (KIP-835).
             self.last_append_ms = now;
             unless_full(self.append(vec![VersionedRecord::new(NoOpRecord::default(), 0)], usize::MAX, log))?;
         }
@@ -341,8 +336,7 @@ impl ActiveController {
         }
     }
 
-    /// Returns the batches that are committed by now, and the answers that depend on nothing else.
-    /// Logs the decisions in those batches.
+    /// Takes the committed batches and their responses, and logs their decisions.
     fn take_committed(&mut self, high_watermark: i64) -> Taken {
         let decisions = self.decisions.iter().take_while(|(offset, _)| *offset < high_watermark).count();
         self.decisions.drain(..decisions).for_each(|(offset, decision)| decision.log(offset));

@@ -13,7 +13,6 @@ use std::path::{Path, PathBuf};
 use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::fs;
 
-/// The name of the file in the log's directory.
 pub(super) const COMMITTED_OFFSET: &str = "committed-offset";
 
 /// The offset below which this node knows the metadata log to be committed.

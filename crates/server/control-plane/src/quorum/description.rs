@@ -13,14 +13,14 @@ pub struct QuorumDescription {
     /// -1 if no leader is known.
     pub leader_id: i32,
     pub leader_epoch: i32,
-    /// This node's part, as Kafka's metric `current-state` names it.
+    /// This node's Raft state, as in Kafka's metric `current-state`.
     pub state: &'static str,
     /// -1 if it is not known yet.
     pub high_watermark: i64,
     pub log_end_offset: i64,
     pub kraft_version: i16,
     pub voters: VoterSet,
-    /// How far the voters are, in the order of their IDs. Only the leader knows it of the others.
+    /// The voters' progress, sorted by id. Only the leader knows that of the others.
     pub voter_states: Vec<ReplicaDescription>,
     /// The replicas without a vote. Only the leader knows them.
     pub observer_states: Vec<ReplicaDescription>,
@@ -30,7 +30,7 @@ pub struct QuorumDescription {
     pub commit_times: Observations,
 }
 
-/// How far a replica of the metadata log is; -1 where it is not known.
+/// A replica's progress in the metadata log. Unknown values are -1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaDescription {
     pub key: ReplicaKey,

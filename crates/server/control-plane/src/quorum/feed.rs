@@ -4,7 +4,7 @@
 //! quorum's thread must not wait for either, because other voters think that a leader is dead if it
 //! does not answer.
 //!
-//! Invariant: an answer that comes here is sent after its records are published.
+//! Invariant: a response handed to the feed is sent after its records are published.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
@@ -44,7 +44,7 @@ pub(super) struct ReplayedBatch {
     pub(super) records: Vec<MetadataRecord>,
 }
 
-/// An answer that waits until the records before it are committed.
+/// A response that waits for the preceding records to be committed.
 pub(super) struct WaitingResponse {
     pub(super) response: OperationResponse,
     /// Whether it also waits until they are published.
@@ -59,7 +59,7 @@ impl WaitingResponse {
     }
 }
 
-/// What the quorum's thread tells the feed.
+/// A commit notification from the quorum thread to the feed.
 pub(super) struct Committed {
     /// Everything before this offset is committed.
     pub(super) high_watermark: i64,
@@ -70,7 +70,7 @@ pub(super) struct Committed {
     pub(super) awaited_in: Option<i32>,
 }
 
-/// The state of the feed.
+/// Publishes committed metadata as images, and writes snapshots.
 pub(super) struct Feed {
     pub(super) metadata: RecoveredMetadata,
     pub(super) log: MetadataLogReader,

@@ -36,8 +36,7 @@ fn replay(end_offset: i64) -> Arc<MetadataImage> {
     loader.take().expect("something was loaded").1
 }
 
-/// Returns a record as text, with its lists in a fixed order, because Kafka writes them in the
-/// order of its hash tables.
+/// Formats a record with sorted lists, because Kafka writes them in hash order.
 fn canonical(record: &MetadataRecord) -> String {
     let mut record = record.clone();
     if let MetadataRecord::RegisterBroker(registration) = &mut record {

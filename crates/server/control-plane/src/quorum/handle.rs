@@ -36,7 +36,7 @@ use ottla_wire::protocol::messages::*;
 
 /// How often a broker that wants to stop asks whether it may.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How long the response to a change that came on a controller's listener waits for its publication.
+/// How long a request on a controller listener waits for its change to be published.
 const PUBLICATION_PATIENCE: Duration = Duration::from_secs(1);
 
 /// An operation that waits for the controller.
@@ -44,8 +44,7 @@ pub(super) struct SubmittedOperation {
     pub(super) operation: Operation,
     /// The quota of the client that sent the request, or `None` if it has no quota.
     pub(super) quota: Option<PartitionChangeQuota>,
-    /// The controller refuses the operation if it cannot begin before this time, in monotonic
-    /// milliseconds.
+    /// The monotonic time (ms) after which the operation is rejected instead of started.
     pub(super) deadline_ms: Option<u64>,
     /// Whether the response waits until the operation's records are also published on this node.
     pub(super) awaits_publication: bool,
@@ -89,7 +88,6 @@ impl std::fmt::Debug for ControllerHandle {
     }
 }
 
-/// The response to a request.
 struct Answer<R> {
     response: R,
     /// Whether the active controller is another node.
@@ -119,8 +117,8 @@ impl ControllerHandle {
     async fn submit(&self, operation: Operation, quota: Option<PartitionChangeQuota>) -> Result<OperationResponse, ErrorCode> {
         let (reply, response) = oneshot::channel();
         let deadline_ms = operation.timeout_ms().map(|timeout_ms| self.clock.monotonic_ms().saturating_add(timeout_ms));
-        // Publishers wait for the disks of this node's broker. Other nodes must not, nor must the
-        // changes by which the cluster gets around a broker that hangs.
+        // Publishers can block on the local broker's disks. Skip that wait for other nodes, and for
+        // the changes that route around a hung broker.
         let is_urgent = matches!(operation, Operation::AlterPartition(_) | Operation::AllocateProducerIds(_) | Operation::EndSession(_));
         let awaits_publication = self.link.may_forward() && !is_urgent;
         let submitted = SubmittedOperation { operation, quota, deadline_ms, awaits_publication, reply };
@@ -333,14 +331,13 @@ impl ControllerHandle {
         response.and_then(|response| response.try_into().map_err(|_| ErrorCode::UnknownServerError)).unwrap_or_else(|code| code)
     }
 
-    /// Has the controller in this process take a step of the balancer. Another controller has its own
-    /// balancer, so this is never passed on.
+    /// Applies a balancer step locally. Never forwarded: each controller has its own balancer.
     #[doc(hidden)]
     pub async fn balance(&self, step: BalancerStep) -> Result<BalancerOutcome, ErrorCode> {
         self.submit(step.into(), None).await?.try_into().map_err(|_| ErrorCode::UnknownServerError)
     }
 
-    /// Sends a request that the controller at `address` may hold for long, over a connection of its own.
+    /// Sends a long-poll request to a controller over a dedicated connection.
     #[doc(hidden)]
     pub async fn poll<Q: Request>(&self, (host, port): &(String, u16), request: &Q) -> Option<Q::Response> {
         let purpose = Purpose::Coordination(ApiKey::DescribeLogDirs);
@@ -365,7 +362,6 @@ impl ControllerHandle {
         self.broker_epoch.load(Ordering::SeqCst)
     }
 
-    /// Stores the epoch with which this node's broker has registered.
     pub(crate) fn set_broker_epoch(&self, broker_epoch: i64) {
         self.broker_epoch.store(broker_epoch, Ordering::SeqCst);
     }
@@ -402,7 +398,7 @@ impl ControllerHandle {
         }
     }
 
-    /// Returns the leader of the metadata quorum, and whether it has changed since.
+    /// Returns a channel with the current leader of the metadata quorum.
     pub fn leader(&self) -> watch::Receiver<QuorumLeader> {
         self.link.leader.clone()
     }
@@ -424,8 +420,7 @@ impl ControllerHandle {
         self.measuring.read()
     }
 
-    /// Returns whether this node leads a majority, or has all that a leader had committed a moment
-    /// ago.
+    /// Returns whether this node leads a majority or recently reached the high watermark.
     #[doc(hidden)]
     pub fn is_caught_up(&self) -> bool {
         self.measuring.is_caught_up(self.clock.monotonic_ms())

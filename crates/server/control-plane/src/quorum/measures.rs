@@ -10,7 +10,7 @@ use ottla_log::raft::state::EpochState;
 use ottla_wire::common::histogram::{Histogram, Observations};
 use ottla_wire::internal::sync::Mutex;
 
-/// What has been measured since the start of the node.
+/// The quorum metrics since the node started.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumMeasures {
     /// The node that this one has voted for in the current epoch.
@@ -19,13 +19,13 @@ pub struct QuorumMeasures {
     pub appended: i64,
     /// The records that it has got from a leader, in the log or as a snapshot.
     pub fetched: i64,
-    /// The times from an append until a majority had it.
+    /// The commit latencies.
     pub commits: Observations,
     /// The times from this node's first request for votes until it knew a leader.
     pub elections: Observations,
 }
 
-/// The quorum's thread writes this, and the rest of the node reads it.
+/// The quorum metrics, written by the quorum thread and read by others.
 #[derive(Debug, Default)]
 pub(super) struct Measuring(Mutex<State>);
 
@@ -36,14 +36,14 @@ struct State {
     fetched: i64,
     commits: Histogram,
     elections: Histogram,
-    /// The end of the log at the last look.
+    /// The log end offset at the last sample.
     end_offset: Option<i64>,
     /// Where each append ends that is not committed yet, and when it was made.
     uncommitted: VecDeque<(i64, Instant)>,
     election_began: Option<Instant>,
     /// The high watermark in the leader's last answer.
     leader_high_watermark: i64,
-    /// Until when this node counts as caught up without further news, in monotonic milliseconds.
+    /// The monotonic time (ms) until which this node counts as caught up.
     caught_up_until_ms: u64,
 }
 
@@ -58,7 +58,7 @@ impl Measuring {
         self.state().leader_high_watermark = high_watermark.unwrap_or(i64::MAX);
     }
 
-    /// Notes what has changed since the last look.
+    /// Samples the engine and updates the metrics.
     pub(super) fn look_at(&self, engine: &Engine) {
         let mut state = self.state();
         let (end_offset, high_watermark) = (engine.log_end().end_offset, engine.high_watermark());
@@ -103,8 +103,7 @@ impl Measuring {
         };
     }
 
-    /// Returns whether this node leads a majority, or has all that a leader had committed a moment
-    /// ago.
+    /// Returns whether this node leads a majority or recently reached the high watermark.
     pub(super) fn is_caught_up(&self, monotonic_ms: u64) -> bool {
         monotonic_ms < self.state().caught_up_until_ms
     }

@@ -1,4 +1,4 @@
-//! What the quorum's thread hears from the other nodes of the quorum, and from the feed.
+//! The messages that the quorum thread receives from other nodes and from the feed.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 /// The host and port of a controller's listener.
 pub type Address = (String, u16);
 
-/// A message about the metadata log itself, not about what the controller writes there.
+/// A Raft-level message, as opposed to a controller operation.
 pub(super) enum RaftMessage {
     Request(PeerRequest),
     Answer(PeerAnswer),
@@ -28,10 +28,10 @@ pub(super) enum RaftMessage {
     SnapshotWritten,
 }
 
-/// Takes the answer to a request of another node.
+/// The channel for the response to a peer's request.
 pub(super) type Reply<T> = oneshot::Sender<Answered<T>>;
 
-/// An answer to another node. All answers name the leader, so that every node finds it.
+/// A response to a peer, with the leader's address for discovery.
 #[derive(Debug)]
 pub struct Answered<T> {
     pub answer: T,
@@ -49,7 +49,7 @@ pub(super) enum PeerRequest {
         asked: FetchAsked,
         /// The high watermark that the other node knows; `i64::MAX` if it does not say.
         high_watermark: i64,
-        /// How long the request may wait for news.
+        /// How long the request may wait for new records or a higher high watermark.
         max_wait_ms: u64,
         reply: Reply<FetchAnswer>,
     },
@@ -70,24 +70,23 @@ pub(super) enum PeerRequest {
     },
     ChangeVoters {
         change: VoterChange,
-        /// Whether the result is sent when the change is committed, and not as soon as it is in the
-        /// log.
+        /// Whether to respond after the commit instead of after the append.
         waits_for_commit: bool,
         reply: oneshot::Sender<Result<(), VoterChangeRefusal>>,
     },
 }
 
-/// What a leader says of itself.
+/// The content of a BeginQuorumEpoch or EndQuorumEpoch request.
 #[derive(Debug)]
 pub struct Announcement {
     pub leader_id: i32,
     pub epoch: i32,
     pub address: Option<Address>,
-    /// The replica that the leader means to talk to; `None` if the request does not say.
+    /// The key of the addressed voter, if the request contains it.
     pub voter: Option<ReplicaKey>,
 }
 
-/// An answer that contains nothing but an error and the leader.
+/// A response with only an error code and the current leader.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaderAnswer {
     pub error: ErrorCode,
@@ -95,7 +94,7 @@ pub struct LeaderAnswer {
     pub leader_id: Option<i32>,
 }
 
-/// Another node's answer to a request of this one.
+/// A peer's response to a request of this node.
 pub(super) struct PeerAnswer {
     /// The leader that the answer names, and its address.
     pub(super) leader: Option<(i32, Address)>,
@@ -109,11 +108,11 @@ pub(super) enum AnswerContent {
         pre_vote: bool,
         answer: VoteAnswer,
     },
-    /// The answer to the announcement that this node leads.
+    /// The response to BeginQuorumEpoch.
     Announcement(LeaderAnswer),
-    /// The answer to this node's resignation; `None` if the node could not be reached.
+    /// The response to EndQuorumEpoch, or `None` if the node was unreachable.
     Resignation(Option<LeaderAnswer>),
-    /// The leader of this epoch has taken this voter's UpdateRaftVoter, or will never take one.
+    /// This epoch's leader accepted UpdateRaftVoter, or does not support it.
     VoterUpdate {
         epoch: i32,
     },

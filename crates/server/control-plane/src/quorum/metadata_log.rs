@@ -45,7 +45,7 @@ pub(super) struct MetadataLog {
     log: Arc<Log>,
     /// Locked while a snapshot replaces the log, so that readers find it as it was before or after.
     replacement: Arc<RwLock<()>>,
-    /// How often records or a leader's snapshot have found no space.
+    /// The number of appends and snapshot downloads that failed on a full disk.
     pub(super) writes_without_space: Arc<AtomicU64>,
 }
 
@@ -57,8 +57,7 @@ pub(super) struct MetadataLogReader {
 }
 
 impl MetadataLogReader {
-    /// Returns whole batches from the one that holds `offset` on, about `max_bytes`, at least one;
-    /// empty at the end of the log.
+    /// Reads about `max_bytes` of whole batches from `offset`: at least one, except at the end.
     pub(super) fn read(&self, offset: i64, max_bytes: usize) -> Result<Bytes, RaftLogError> {
         let _unreplaced = self.replacement.read();
         self.log.read_verified(offset, max_bytes).map_err(failed)

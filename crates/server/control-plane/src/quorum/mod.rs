@@ -114,8 +114,7 @@ pub struct QuorumOptions {
     pub bootstrap_servers: Vec<Address>,
     /// `controller.quorum.auto.join.enable`.
     pub auto_join: bool,
-    /// Whether the node may be one of several. If not, a directory that belongs to a cluster of
-    /// several is refused.
+    /// Whether the node may join a multi-node cluster. If not, such a directory is rejected.
     pub joins_others: bool,
     pub timeouts: QuorumTimeouts,
     pub connections: Arc<NodeConnections>,
@@ -136,8 +135,7 @@ pub struct QuorumOptions {
     pub log_config: MetadataLogConfig,
 }
 
-/// How patient the nodes of a quorum are with each other, and how much they fetch at once. The
-/// fields are named after the properties, without `controller.quorum.`.
+/// The `controller.quorum.*` timeouts and fetch sizes, named after their properties.
 #[derive(Debug, Clone, Copy)]
 pub struct QuorumTimeouts {
     pub election_timeout_ms: u64,
@@ -281,7 +279,7 @@ impl Quorum {
         StoredQuorum::read(options, log_dirs).map(drop)
     }
 
-    /// As [`Quorum::check_beside`], and returns what a start would go on with.
+    /// Like [`Quorum::check_beside`], and returns the metadata that startup would load.
     #[doc(hidden)]
     pub fn read_beside(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<StoredMetadata, QuorumError> {
         let StoredQuorum { local, whole, bootstrap, .. } = StoredQuorum::read(options, log_dirs)?;
@@ -345,7 +343,7 @@ impl Quorum {
         }
 
         // A killed process leaves records and a vote that are readable but perhaps not durable, and
-        // the other nodes will take them for promises. The only voter syncs with its first commit.
+        // the other nodes will treat them as durable. The only voter syncs with its first commit.
         let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
         if !is_alone {
             log.flush()?;

@@ -39,7 +39,7 @@ impl ControllerHandle {
         self.kraft_version.load(Ordering::Relaxed)
     }
 
-    /// Decides about a vote. It is on disk when this returns.
+    /// Handles a Vote request. The vote is on disk when this returns.
     #[doc(hidden)]
     pub async fn vote(&self, asked: VoteAsked) -> Option<Answered<VoteAnswer>> {
         self.ask_thread(|reply| PeerRequest::Vote { asked, reply }).await
@@ -72,13 +72,13 @@ impl ControllerHandle {
         ottla_server_common::tasks::spawn_blocking(verify).await.unwrap_or(false)
     }
 
-    /// Another node says that it leads.
+    /// Handles a BeginQuorumEpoch request.
     #[doc(hidden)]
     pub async fn leader_announced(&self, announcement: Announcement) -> Option<Answered<LeaderAnswer>> {
         self.ask_thread(|reply| PeerRequest::LeaderAnnounced { announcement, reply }).await
     }
 
-    /// The leader says that it leads no more, and who should stand for election, the best first.
+    /// Handles an EndQuorumEpoch request, whose successors are in order of preference.
     #[doc(hidden)]
     pub async fn leader_resigned(&self, announcement: Announcement, successors: Vec<ReplicaKey>) -> Option<Answered<LeaderAnswer>> {
         self.ask_thread(|reply| PeerRequest::LeaderResigned { announcement, successors, reply }).await
@@ -110,8 +110,7 @@ impl ControllerHandle {
         Some(feature.map_or((0, 0), |feature| (feature.min_version, feature.max_version)))
     }
 
-    /// Waits until so many voters have ended that the others cannot commit anything. An address that
-    /// refuses connections is taken for the end of its process.
+    /// Waits until too many voters are down (refuse connections) for anything to commit.
     pub(crate) async fn majority_ended(&self) {
         loop {
             tokio::time::sleep(MAJORITY_CHECK_INTERVAL).await;

@@ -47,22 +47,22 @@ pub(super) struct PeerOptions {
     pub(super) fetch_snapshot_max_bytes: i32,
 }
 
-/// Something that a voter should know or decide about.
+/// A Vote, BeginQuorumEpoch or EndQuorumEpoch request for a voter.
 #[derive(Debug, Clone)]
 pub(super) enum Notice {
     Vote(VoteAsked),
-    /// This node leads.
+    /// BeginQuorumEpoch.
     Leading {
         epoch: i32,
     },
-    /// This node leads no more.
+    /// EndQuorumEpoch.
     Resigned {
         epoch: i32,
         successors: Vec<ReplicaKey>,
     },
 }
 
-/// A notice on its way.
+/// A request that awaits delivery.
 #[derive(Debug, Clone)]
 struct Delivery {
     to: ReplicaKey,
@@ -71,16 +71,15 @@ struct Delivery {
     until: Instant,
 }
 
-/// The way to the other nodes and back.
+/// Sends requests to peers and passes their responses to the quorum thread.
 struct Line {
     options: PeerOptions,
     connections: Arc<NodeConnections>,
-    /// The nodes that take connections, but do not answer or refuse this node.
+    /// Tracks peers that accept connections but time out or reject this node.
     unhelpful: Troubles,
     thread: Weak<Sender<Message>>,
 }
 
-/// The other nodes of the quorum.
 pub(super) struct Peers {
     runtime: Handle,
     line: Arc<Line>,
@@ -97,7 +96,7 @@ impl Peers {
         }
     }
 
-    /// Delivers a notice. If the voter cannot be reached, it is tried again for `patience`.
+    /// Sends a request to a voter, and retries for `patience` while it is unreachable.
     pub(super) fn notify(&mut self, to: ReplicaKey, address: Address, notice: Notice, patience: Duration) {
         let is_known = self.deliveries.get(&to.id).is_some_and(|(known, _)| *known == address);
         if !is_known {
@@ -151,7 +150,7 @@ impl Peers {
             match error {
                 // A leader of an older release cannot upgrade kraft.version, and needs no report.
                 ErrorCode::None | ErrorCode::UnsupportedVersion => line.tell(None, AnswerContent::VoterUpdate { epoch }),
-                _ => tracing::info!(error = error.name(), "the leader does not take this voter's address and directory yet"),
+                _ => tracing::info!(error = error.name(), "the leader has not accepted this voter's address and directory yet"),
             }
         }));
     }
@@ -176,7 +175,7 @@ impl Peers {
                 response.each_error_code(&mut |code| error = ErrorCode::from_code(code));
             }
             if error.is_error() {
-                tracing::info!(error = error.name(), api = R::KEY.name(), "the leader does not change the voters yet");
+                tracing::info!(error = error.name(), api = R::KEY.name(), "the leader has not accepted the voter change yet");
             }
         }));
     }
@@ -258,8 +257,7 @@ impl Line {
         answered
     }
 
-    /// Has the log say why a node that takes connections is of no use. The connections themselves
-    /// report a node that takes none.
+    /// Logs why requests to a reachable peer fail. Connection failures are logged elsewhere.
     fn note<R: Request>(&self, (host, port): (&str, u16), answered: &Result<R::Response, NodeError>) {
         let mut cause = None;
         match answered {

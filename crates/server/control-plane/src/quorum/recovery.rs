@@ -21,7 +21,7 @@ use super::QuorumError;
 use super::segments::{self, ReadLog};
 use super::snapshot_files::SnapshotFiles;
 
-/// The state that the records lead to.
+/// The state built by replaying the metadata log.
 #[derive(Clone)]
 pub(super) struct RecoveredMetadata {
     pub(super) voters: VoterHistory,
@@ -31,7 +31,6 @@ pub(super) struct RecoveredMetadata {
 }
 
 impl RecoveredMetadata {
-    /// Returns the state before the first record.
     pub(super) fn new() -> RecoveredMetadata {
         RecoveredMetadata { voters: VoterHistory::default(), last_election: None, loader: MetadataLoader::new(Arc::default()) }
     }

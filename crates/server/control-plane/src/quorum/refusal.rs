@@ -1,5 +1,4 @@
-//! Refuses metadata logs that need features which this build does not have. Their directories do
-//! not change.
+//! Rejects metadata logs that need unsupported features, without modifying them.
 
 use ottla_log::metadata::features;
 use ottla_log::metadata::image::MetadataImage;
@@ -8,7 +7,7 @@ use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 /// A feature that the cluster needs and this build does not have.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// A broker starts all the same, and refuses only its replicas of this topic.
+    /// The broker still starts, and rejects only its replicas of this topic.
     #[error("topic '{topic}' has remote.storage.enable=true, and this broker has no remote storage")]
     TieredTopic { topic: String },
     #[error("feature {name} is at level {level}, which is not supported: this build reads levels {min} to {max}")]

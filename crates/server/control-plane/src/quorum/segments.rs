@@ -31,14 +31,12 @@ pub(super) struct ReadLog {
     pub(super) size_bytes: u64,
     /// The segments that do not belong to it, oldest first.
     surplus: Vec<PathBuf>,
-    /// The segments before its last one that have bytes after their last batch, each with the size
-    /// without those bytes.
+    /// The closed segments with trailing garbage, each with its valid size.
     overlong: Vec<(PathBuf, u64)>,
 }
 
 impl ReadLog {
-    /// Removes from `dir` what does not belong to the log. Recovery would take it for a part of the
-    /// log, or cut the log there.
+    /// Removes leftover segments and bytes, which recovery would adopt or truncate at.
     pub(super) fn remove_the_rest(&self, dir: &Path) -> Result<(), StorageError> {
         for (path, size_bytes) in &self.overlong {
             let file = fs::open_for_writing(path)?;
@@ -99,7 +97,7 @@ pub(super) fn read(
             let found = match batches.next_batch() {
                 Ok(Some(found)) if found.header.base_offset == run.end_offset && batches.is_valid(&found)? => found,
                 Err(InspectError::Storage(error)) => return Err(error.into()),
-                // Recovery cuts the segment here.
+                // Recovery truncates the segment here.
                 _ => break,
             };
             let (epoch, end_offset) = (found.header.partition_leader_epoch, found.header.last_offset() + 1);
@@ -129,7 +127,7 @@ pub(super) fn read(
         run = Run::new(0, snapshot.end_offset, snapshot);
     }
     let kept: Vec<_> = segments.drain(run.first..run.first + run.lengths.len()).collect();
-    // Recovery cuts the last segment itself.
+    // Recovery truncates the last segment itself.
     run.lengths.pop();
     let overlong = kept.into_iter().zip(run.lengths).filter_map(|((_, path), length)| Some((path, length?))).collect();
     let surplus = segments.into_iter().map(|(_, path)| path).collect();

@@ -20,11 +20,10 @@ use ottla_wire::protocol::batch::Batches;
 /// The first batch of a snapshot, which names the voters too, is not larger than this.
 const MAX_HEADER_BYTES: usize = 64 << 10;
 
-/// The snapshots in one directory.
 #[derive(Debug, Clone)]
 pub(super) struct SnapshotFiles {
     dir: PathBuf,
-    /// A snapshot that was found damaged, until one that reaches as far is written.
+    /// A corrupt snapshot, until one with at least its end offset is written.
     damaged: Arc<Mutex<Option<SnapshotId>>>,
 }
 
@@ -155,14 +154,14 @@ impl SnapshotFiles {
     pub(super) fn delete_before(&self, offset: i64) -> Result<(), StorageError> {
         let older: Vec<_> = self.list()?.into_iter().filter(|(id, _)| id.end_offset < offset).collect();
         if !older.is_empty() {
-            // The snapshot that replaces them may have just got its name.
+            // The rename of the newer snapshot may not be durable yet.
             fs::sync_dir(&self.dir)?;
         }
         older.into_iter().try_for_each(|(id, _)| fs::remove_file(&self.dir.join(id.file_name())))
     }
 }
 
-/// A snapshot that is being written. Its file goes unless it is finished.
+/// A snapshot being written. Dropping it unfinished deletes its file.
 pub(super) struct PartialSnapshot {
     pub(super) id: SnapshotId,
     path: PathBuf,
@@ -184,7 +183,7 @@ impl PartialSnapshot {
         read_snapshot(&self.part)
     }
 
-    /// Gives the snapshot its name; durable on return.
+    /// Durably renames the snapshot to its final name.
     pub(super) fn finish(mut self) -> Result<(), StorageError> {
         fs::make_read_only(&self.part)?;
         fs::sync(&self.file, &self.part)?;

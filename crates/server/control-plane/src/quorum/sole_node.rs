@@ -1,7 +1,6 @@
-//! Checks that a node which would be its whole quorum may be that. A node without `process.roles`
-//! listens to no other controllers, so it could not be one of several: it would wait for votes for
-//! ever, or go on alone in the metadata log that it shares with others. And no node may found a
-//! cluster that exists already.
+//! Checks that a node may run as a single-node quorum. Without `process.roles` it has no controller
+//! listener, so in a larger cluster it would wait for votes forever or fork the metadata log. A
+//! node must also not bootstrap a cluster that already exists.
 //!
 //! The quorum refuses the metadata directory before it writes anything there.
 
@@ -25,7 +24,7 @@ const OTHER_QUORUM: &str = "other-quorum";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{found}; {advice}")]
 pub struct OtherNodes {
-    /// The file that shows it.
+    /// A description of the evidence.
     found: String,
     advice: String,
 }
@@ -43,7 +42,7 @@ impl OtherNodes {
 /// a moment, and raise its epoch towards that of the real one.
 pub(super) fn note_other_quorum(dir: &Path, leader_id: i32) -> OtherNodes {
     if let Err(error) = fs::write_atomically(&dir.join(OTHER_QUORUM), format!("Node {leader_id} leads another quorum.\n").as_bytes()) {
-        tracing::error!(%error, "cannot note that the cluster has another quorum");
+        tracing::error!(%error, "cannot record that the cluster has another quorum");
     }
     other_quorum(dir)
 }
@@ -107,7 +106,7 @@ pub(super) fn no_voters(dir: &Path, node_id: i32) -> OtherNodes {
 }
 
 /// Checks that a node whose metadata log in `dir` is empty holds no partitions in `log_dirs`. It
-/// would found a new cluster, which knows none of them and sets them all aside.
+/// would bootstrap a new cluster, which would mark them all as stray.
 pub(super) fn check_no_partitions(dir: &Path, log_dirs: &[PathBuf]) -> Result<(), OtherNodes> {
     // A directory that cannot be listed goes offline later.
     let mut paths = log_dirs.iter().flat_map(|log_dir| fs::list_dirs(log_dir).unwrap_or_default());

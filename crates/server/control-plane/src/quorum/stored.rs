@@ -37,8 +37,8 @@ pub(super) struct StoredQuorum {
     pub(super) snapshot_ids: Vec<SnapshotId>,
     /// The state at the end of the log.
     pub(super) whole: RecoveredMetadata,
-    /// The newest state that is known to be committed. In a quorum of several that is the one in the
-    /// newest snapshot, because a leader may still cut off the records after it.
+    /// The newest state that is known to be committed. In a quorum of several that is the one in
+    /// the newest snapshot, because a leader may still truncate the records after it.
     pub(super) committed: RecoveredMetadata,
     pub(super) committed_offset: CommittedOffset,
     pub(super) read: ReadLog,
@@ -96,7 +96,7 @@ impl StoredQuorum {
             None => None,
         };
 
-        // This comes before the log, because a running node that is only checked goes on committing.
+        // Read this before the log, because a running node keeps committing during a check.
         let committed_offset = CommittedOffset::read(&metadata_dir)?;
         let mut whole = RecoveredMetadata::new();
         let snapshots = SnapshotFiles::new(metadata_dir.clone());
@@ -118,7 +118,7 @@ impl StoredQuorum {
             let voters = configured_voters(options, &whole, was_voter)?;
             whole.voters.load_snapshot(start_offset, 0, voters);
         } else if whole.voters.at(start_offset - 1).1.is_none() && !options.static_voters.is_empty() {
-            // The log upgrades kraft.version. If a leader cuts that off, these voters hold again.
+            // If the log's kraft.version upgrade is truncated, the static voters apply again.
             whole.voters.add_voters(start_offset - 1, options.static_voters.clone());
         }
         check_voters(options, local, &whole)?;
@@ -150,8 +150,8 @@ impl StoredQuorum {
     }
 }
 
-/// Returns the refusal of a log that has lost committed records. No crash takes those, so the disk
-/// or somebody has damaged the log, and recovery would cut off all that follows the damage.
+/// Returns the error for a log that lost committed records. A crash cannot cause that, so the log
+/// is corrupt, and recovery would truncate everything after the corruption.
 fn lacks_committed_records(dir: &Path, end_offset: i64, committed_offset: i64) -> QuorumError {
     QuorumError::Log(RaftLogError::Failed(format!(
         "the metadata log in {} is damaged or incomplete at offset {end_offset}, but was committed up to {committed_offset}; restore the \

@@ -1,11 +1,10 @@
-//! Tells the node's log what happens to the quorum: who leads it, why this node was elected, and
-//! which changes of the voters it has committed.
+//! Logs quorum events: leader changes, election causes and committed voter changes.
 
 use ottla_log::raft::engine::{Engine, Event};
 use ottla_log::raft::state::EpochState;
 use ottla_log::raft::voters::{Voter, VoterSet};
 
-/// What the log has been told.
+/// The quorum state that was last logged.
 #[derive(Default)]
 pub(super) struct Story {
     /// The last leader that this node was or has fetched from, and its epoch.
@@ -16,7 +15,7 @@ pub(super) struct Story {
 }
 
 impl Story {
-    /// Notes an event that says how the leader has ended.
+    /// Records why the leader was lost, if the event says so.
     pub(super) fn hear(&mut self, event: &Event) {
         let (leader, ending) = match *event {
             Event::LeaderResigned { leader_id, epoch, .. } => ((leader_id, epoch), "resigned"),

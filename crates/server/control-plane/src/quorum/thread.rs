@@ -1,5 +1,4 @@
-//! The thread that owns the metadata log and the Raft engine, and the controller while this node
-//! leads the quorum.
+//! The thread that owns the metadata log, the Raft engine and, on the leader, the controller.
 //!
 //! "Committed" has the same meaning as in Raft: a majority of the voters has synced the record to
 //! disk. If this node is the only voter, a record is committed when this node's fsync has returned.
@@ -67,8 +66,7 @@ use super::{BrokerOptions, QuorumError};
 const MAX_OPERATIONS_TOGETHER: usize = 256;
 /// How often old snapshots are deleted.
 const CLEANING_INTERVAL_MS: u64 = 60_000;
-/// How long a leader that ends waits until the others have its records, and then until they know of
-/// its end.
+/// The timeout for each step of a leader's shutdown: replication, then EndQuorumEpoch.
 const RESIGNATION_PATIENCE_MS: u64 = 1000;
 
 /// Receives the committed records. During the start the records go directly to the feed, so that
@@ -79,10 +77,10 @@ enum FeedHandle {
     Closed,
 }
 
-/// The end of the thread.
+/// The state of the thread's shutdown.
 struct Closing {
     reply: oneshot::Sender<()>,
-    /// How many voters have not answered that this node resigned; `None` before it has resigned.
+    /// The number of outstanding EndQuorumEpoch responses. `None` before resigning.
     unanswered: Option<usize>,
     deadline_ms: u64,
 }
@@ -125,8 +123,7 @@ pub(super) struct QuorumThread {
     /// Whether the node has the role in which it may vote.
     is_controller: bool,
     auto_join: bool,
-    /// When this node next asks the leader to correct what the voters say about it, in monotonic
-    /// milliseconds.
+    /// The monotonic time (ms) of the next check of this node's entry in the voter set.
     next_vote_check_ms: u64,
     /// How often this node has asked for pre-votes since it last had a leader.
     rounds_without_leader: u64,
@@ -275,7 +272,7 @@ impl QuorumThread {
         let registration = broker.registration_request(self.node_id);
         let response = active.execute(&registration.into(), &mut unlimited, usize::MAX, &mut self.log)?;
         let OperationResponse::BrokerRegistration(response) = response else {
-            unreachable!("an operation is answered by the response of its name")
+            unreachable!("the response type matches the operation")
         };
         let code = ErrorCode::from_code(response.error_code);
         if code.is_error() {
@@ -415,7 +412,7 @@ impl QuorumThread {
                 _ => Ok(()),
             },
             Message::Raft(RaftMessage::SnapshotWritten) => {
-                // An older one may be superfluous now.
+                // An older snapshot may be deletable now.
                 self.next_cleaning_ms = self.clock.monotonic_ms();
                 self.note_snapshots()
             }
@@ -427,9 +424,8 @@ impl QuorumThread {
         }
     }
 
-    /// Goes on with the end, once it has begun. A leader first waits until a majority has all its
-    /// records, because the next leader would cut off the others. Then it tells the voters that they
-    /// need a new leader. Returns where to report the end when they have answered.
+    /// Advances a shutdown. A leader waits until a majority has all its records, which its
+    /// successor would otherwise truncate, and then resigns. Returns the reply channel when done.
     fn close_further(&mut self) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
         let now = self.clock.monotonic_ms();
         let Some(closing) = &self.closing else { return Ok(None) };
@@ -606,11 +602,10 @@ impl QuorumThread {
         }
     }
 
-    /// Writes the file quorum-state. It is on disk when this returns, before any other node hears of
-    /// what is in it.
+    /// Durably writes `quorum-state`, before any other node learns of its content.
     fn persist(&mut self, state: QuorumState) -> Result<(), QuorumError> {
         self.unwritten_state = None;
-        // Only a new leader can ask for a cut, so this is when the offset must survive a power cut.
+        // Only a new leader can cause a truncation, so the offset must be durable now.
         self.committed_offset.raise(self.engine.committed_offset())?;
         if state.leader_id.is_some() {
             self.committed_offset.sync()?;
@@ -657,7 +652,7 @@ impl QuorumThread {
         }
     }
 
-    /// Tells the rest of the node who leads and which kraft.version holds, if that has changed.
+    /// Publishes changes of the leader and the kraft.version to the rest of the node.
     fn tell_leader(&self) {
         self.kraft_version.store(self.engine.voters().kraft_version(), Ordering::Relaxed);
         // A leader that has resigned is still the leader of its epoch, but serves nobody.

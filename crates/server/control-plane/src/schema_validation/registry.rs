@@ -1,5 +1,4 @@
-//! The registry against which the node of `ottla serve` validates. Such a process has one node, and
-//! no other has a registry.
+//! The process-wide schema validator. Only `ottla serve`, which runs one node, has one.
 
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, OnceLock};
@@ -19,7 +18,7 @@ static VALIDATOR: OnceLock<Box<dyn Validator>> = OnceLock::new();
 /// How to open the registry of `--with schema-registry` once it runs, and the user's settings.
 static FOR_OWN: OnceLock<(OpenValidator, Properties)> = OnceLock::new();
 
-/// Takes the node's properties, before it registers. Their URL counts before a registry of its own.
+/// Sets up validation before registration. A configured URL overrides a co-located registry.
 pub fn prepare(open: OpenValidator, properties: &Properties, has_own: bool) {
     let settings = settings(properties);
     if has_own && !settings.contains_key(URL) {
@@ -34,7 +33,7 @@ pub fn check(open: OpenValidator, properties: &Properties) {
     try_open(open, &settings(properties));
 }
 
-/// Takes the settings for the node's own registry, which has started.
+/// Uses the co-located registry, once it has started.
 pub fn use_own(own: &Properties) {
     let Some((open, given)) = FOR_OWN.get().filter(|_| VALIDATOR.get().is_none()) else { return };
     let mut all = own.clone();
@@ -63,13 +62,13 @@ fn try_open(open: OpenValidator, settings: &Properties) -> Option<Box<dyn Valida
     open(settings, complain).map_err(|problem| warn!("this node cannot validate schemas: {problem}")).ok()
 }
 
-/// Logs a warning that producers can cause at will.
+/// Logs a rate-limited warning, because producers can trigger it at will.
 pub fn complain(line: &str) {
     static COMPLAINTS: LazyLock<(Complaints, SystemClock)> = LazyLock::new(Default::default);
     let (complaints, clock) = &*COMPLAINTS;
     match complaints.admit(clock.monotonic_ms()) {
         Some(0) => warn!("{line}"),
-        Some(silenced) => warn!("{line} ({silenced} warnings of schema validation were left out before this one)"),
+        Some(silenced) => warn!("{line} ({silenced} earlier schema validation warnings were suppressed)"),
         None => {}
     }
 }

@@ -1,4 +1,4 @@
-//! What a broker needs from code that knows schemas. The executable implements it.
+//! The broker's interface to schema validation. The executable implements it.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -20,19 +20,19 @@ pub trait Validator: Send + Sync {
 }
 
 pub trait TopicValidator: Send + Sync {
-    /// Judges a batch without waiting. It need not notice that the batch is malformed.
+    /// Validates a batch without blocking. It need not detect a malformed batch.
     fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError>;
 }
 
-/// The circumstances of a check.
+/// The parameters of one validation attempt.
 #[derive(Clone, Copy)]
 pub struct Attempt {
-    /// When the batch came. No older answer of the registry refuses it.
+    /// When the batch arrived. Older registry responses are never grounds for rejection.
     pub arrived: Instant,
     pub limits: DecompressionLimits,
-    /// The most records that a verdict names.
+    /// The maximum number of invalid records to report.
     pub max_errors: usize,
-    /// Whether other requests wait for this thread.
+    /// Whether the check must be quick, because other requests wait for this thread.
     pub is_brief: bool,
     /// Whether the verdict may be [`Verdict::Pending`].
     pub may_wait: bool,
@@ -45,9 +45,9 @@ pub enum Verdict {
         count: usize,
         errors: Vec<(i32, String)>,
     },
-    /// The registry is being asked. Await this, and check again.
+    /// A registry lookup is in progress. Await it and check again.
     Pending(Pin<Box<dyn Future<Output = ()> + Send>>),
-    /// Nobody can tell now, for this reason.
+    /// Validation is impossible for now, for this reason.
     Unavailable(String),
     /// The check needs more time than the attempt has.
     TooLong,

@@ -1,4 +1,4 @@
-//! Sums up what records do to an image: each kind of deed with its count and its first examples.
+//! Summarizes metadata records as a count and a few examples for each kind of change.
 //!
 //! Invariant: no password, key or salt gets into the text, nor the value of an unknown config.
 
@@ -16,17 +16,16 @@ use ottla_wire::protocol::messages::{BrokerRegistrationChangeRecord, ClientQuota
 use crate::config_names::BALANCER_CONFIGS;
 use crate::validation_backup;
 
-/// How many partitions a deed names.
+/// The maximum number of partitions listed for each kind of change.
 const NAMED_PARTITIONS: usize = 3;
-/// How many topics, configs, ACLs and the like a deed names.
+/// The maximum number of other items (topics, configs, ACLs) listed for each kind of change.
 const NAMED_OTHERS: usize = 20;
-/// An example is cut after this many bytes. A list of throttled replicas can have megabytes.
+/// An example is truncated after this many bytes. A list of throttled replicas can have megabytes.
 const MAX_EXAMPLE_BYTES: usize = 300;
 
 macro_rules! deeds {
     ($($name:ident $words:literal,)*) => {
-        /// What a record can do, in the order in which a line says it. Those from `BeganMove` on
-        /// are done to partitions.
+        /// The kinds of change, in log line order. From `BeganMove` on they concern partitions.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub(super) enum Deed {
             $($name,)*
@@ -80,7 +79,7 @@ struct Tally {
     examples: Vec<String>,
 }
 
-/// All that the records of one decision do.
+/// A summary of the changes in one decision.
 #[derive(Default)]
 pub(super) struct Deeds {
     tallies: BTreeMap<Deed, Tally>,
@@ -139,7 +138,7 @@ impl Deeds {
         clauses.join("; ")
     }
 
-    /// Counts a deed. Only the first examples are formatted, so each further one costs an addition.
+    /// Counts a change. Only the first few examples are formatted.
     fn add(&mut self, deed: Deed, example: Arguments<'_>) {
         let tally = self.tallies.entry(deed).or_default();
         tally.count += 1;
@@ -261,7 +260,7 @@ impl Deeds {
         let Some(value) = &change.value else { return self.add(Deed::RemovedConfig, format_args!("{name} of {kind}{resource}")) };
         let is_open = definition.is_some_and(|definition| !definition.is_sensitive()) || BALANCER_CONFIGS.contains(&name);
         let value = if is_open { value.as_str() } else { "[hidden]" };
-        // The value comes last, because a long one is cut.
+        // The value comes last, because a long one is truncated.
         self.add(Deed::SetConfig, format_args!("{name} of {kind}{resource} to {value}"));
     }
 
@@ -310,7 +309,7 @@ impl Deeds {
     }
 }
 
-/// Returns what a change does to the move of a partition, and the replicas that it has in the end.
+/// Returns how a change affects a reassignment, and the target replicas.
 fn step_of_move(before: &PartitionRegistration, change: &PartitionChangeRecord) -> Option<(Deed, Vec<i32>)> {
     if change.replicas.is_none() && change.adding_replicas.is_none() && change.removing_replicas.is_none() {
         return None;

@@ -1,6 +1,5 @@
-//! The responses to requests that are refused as a whole, because the client lacks a right. Those to
-//! the controller's requests are in [`crate::refusal`]. Source: the
-//! `getErrorResponse` methods of Kafka's request classes.
+//! Error responses for unauthorized broker requests; see [`crate::refusal`] for controller
+//! requests. Source: the `getErrorResponse` methods of Kafka's request classes.
 
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
@@ -48,7 +47,7 @@ impl Refuse for DescribeUserScramCredentialsRequest {
     }
 }
 
-/// The oldest versions have no error of their own. So all that name topics have it in each partition.
+/// Old versions have no top-level error, so versions with topic names set it per partition.
 impl Refuse for FetchRequest {
     fn refuse(&self, code: ErrorCode) -> FetchResponse {
         use fetch_response::*;

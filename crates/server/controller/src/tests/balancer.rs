@@ -1,4 +1,4 @@
-//! What a step of the balancer may change, when the cluster has changed since its plan.
+//! Tests of balancer steps that were planned on outdated metadata.
 
 use ottla_balance::Name;
 use ottla_balance::marks::{FOLLOWER, LEADER};

@@ -31,8 +31,7 @@ impl Step {
         names_do_not_collide(&self.after);
     }
 
-    /// Returns whether the controller may execute the same operation again without a further
-    /// change.
+    /// Returns whether repeating the operation must change nothing.
     pub(super) fn is_idempotent(&self) -> bool {
         match &self.operation {
             // Each request gets a new block.
@@ -45,8 +44,7 @@ impl Step {
     }
 }
 
-/// Returns the error codes in a response. There is one for each item of the request, or a single
-/// one if the request is refused as a whole.
+/// Returns a response's error codes: one per item, or one if the whole request failed.
 fn error_codes(response: &OperationResponse) -> Vec<i16> {
     use OperationResponse as Response;
     match response {
@@ -169,8 +167,7 @@ fn names_do_not_collide(image: &MetadataImage) {
     assert_eq!(names.len(), image.topics.len());
 }
 
-/// Replays `log`, which contains all batches so far with their base offsets, and compares the
-/// result with `image`.
+/// Checks that replaying `log` (batches with base offsets) yields `image`.
 pub(super) fn the_image_is_replay_of_the_log(log: &[(i64, Vec<MetadataRecord>)], image: &MetadataImage) {
     let mut delta = MetadataDelta::new(Arc::default());
     for record in log.iter().flat_map(|(_, records)| records) {

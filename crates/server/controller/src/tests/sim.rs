@@ -71,8 +71,7 @@ impl Sim {
         }
     }
 
-    /// Executes the operation again, as for a client that got no response and repeats its request.
-    /// Nothing may change.
+    /// Retries the operation, as a client would, and checks that nothing changes.
     fn repeat(&mut self, step: &Step) {
         let records = self.cluster.controller.execute(&step.operation, &mut unlimited).records;
         self.append(&records);

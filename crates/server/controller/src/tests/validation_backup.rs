@@ -1,4 +1,4 @@
-//! The configs of schema validation outlive Apache Kafka's snapshots and other programs' controllers.
+//! Tests that schema validation configs survive Apache Kafka's snapshots and controllers.
 
 use ottla_log::metadata::snapshot;
 use ottla_wire::internal::validation_configs;

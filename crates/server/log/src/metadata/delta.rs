@@ -63,8 +63,7 @@ impl MetadataDelta {
         }
     }
 
-    /// Returns the difference between two images of which the second does not result from replaying
-    /// records on the first, because a snapshot skipped some of them.
+    /// Computes the difference between two images, for when `next` was loaded from a snapshot.
     pub fn between(image: Arc<MetadataImage>, next: MetadataImage) -> MetadataDelta {
         let mut delta = MetadataDelta::new(Arc::clone(&image));
         for topic in next.topics.iter() {

@@ -54,7 +54,7 @@ pub enum FormatError {
     Unwritable { what: &'static str, reason: String },
 }
 
-/// Returns whether none of the directories is formatted yet, and they may be. Changes nothing.
+/// Returns whether all directories are unformatted and safe to format. Changes nothing.
 pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
     let is_formatted = |dir: &PathBuf| fs::exists(&dir.join(META_PROPERTIES));
     let missing: Vec<&PathBuf> = options.log_dirs.iter().filter(|dir| !is_formatted(dir)).collect();

@@ -91,7 +91,7 @@ records! {
     ///
     /// The variants end with Kafka 4.3, because programs match on all of them. `NoOp` also carries
     /// the records of later types: [`MetadataRecord::later`] returns them, and all other methods
-    /// answer for the carried record.
+    /// delegate to the carried record.
     enum MetadataRecord;
     RegisterBroker RegisterBrokerRecord 0 "REGISTER_BROKER_RECORD",
     UnregisterBroker UnregisterBrokerRecord 1 "UNREGISTER_BROKER_RECORD",

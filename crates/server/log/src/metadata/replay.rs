@@ -412,7 +412,7 @@ fn recovery_state(record: &'static str, code: i8) -> Result<LeaderRecoveryState,
 fn is_doubtful_election(before: &PartitionRegistration, after: &PartitionRegistration) -> bool {
     // A leader that returns may have lost the end of its log.
     let was_leaderless = !before.has_leader() || !after.has_leader();
-    // Cancelling a move puts an old replica into the ISR if only new ones are in sync.
+    // Cancelling a reassignment puts an old replica into the ISR if only new ones are in sync.
     let is_dropped = |id: &i32| before.adding_replicas.contains(id) && !after.replicas.contains(id);
     let is_unclean = after.leader_recovery_state == LeaderRecoveryState::Recovering || before.isr.iter().all(is_dropped);
     after.leader_epoch != before.leader_epoch && (was_leaderless || is_unclean)

@@ -1,5 +1,4 @@
-//! The facts about configs that the controller needs. This is a trait, so that the controller does
-//! not depend on the definitions.
+//! The config schema as a trait, so that the controller does not depend on the definitions.
 //!
 //! Source: Kafka's `KafkaConfigSchema` and `ConfigurationValidator`.
 

@@ -1,11 +1,9 @@
-//! A quorum of several replicas without I/O: engines, logs in memory, and a network that delays,
-//! loses and cuts. Replicas crash with what they have not synced, come back, and once in a history
-//! with an empty disk. Voters are added and removed. Some histories begin with kraft.version 0 and
-//! upgrade it.
+//! Simulates a quorum in memory, over a network with delays, losses and partitions. Replicas crash,
+//! lose unsynced data and restart, at most once per run with an empty disk. Voters are added and
+//! removed. Some runs start at kraft.version 0 and upgrade it.
 //!
-//! Each invariant is a function and is checked when it could break. At the end of a history all
-//! faults are healed, and then the replicas must agree on one leader and one log within a bounded
-//! time.
+//! Each invariant is a function that runs whenever it could be violated. After all faults are
+//! healed, the replicas must converge on one leader and one log within a time limit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -26,9 +24,9 @@ use super::snapshot::SnapshotId;
 use super::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterHistory, VoterSet};
 
 const HISTORIES: u64 = 60;
-/// For how long faults happen, in virtual time.
+/// The duration of fault injection, in virtual time.
 const FAULTY_MS: u64 = 30_000;
-/// How long healed replicas may take to agree: some failed elections.
+/// The time limit for convergence after healing. It allows for a few failed elections.
 const SETTLING_MS: u64 = 60_000;
 /// An observer, with an ID that no voter has.
 const OBSERVER: i32 = 9;
@@ -61,11 +59,11 @@ enum Happening {
         number: u64,
     },
     Flush(i32),
-    /// A client writes to whoever takes itself for the leader.
+    /// A client writes to the replicas that consider themselves leader.
     Write,
     /// Some replica takes a snapshot, and may delete the log before it.
     Snapshot,
-    /// A leader is asked for another voter, or for one less.
+    /// A leader receives a request to add or remove a voter.
     ChangeVoters,
     Fault,
     /// The replica crashes, and is back soon.
@@ -73,7 +71,7 @@ enum Happening {
     Restart(i32),
 }
 
-/// A replica: what is on its disk, and the process unless it is down.
+/// A replica's persistent state, and its engine while it runs.
 struct Replica {
     key: ReplicaKey,
     log: MemoryLog,
@@ -84,9 +82,9 @@ struct Replica {
     fetches: u64,
     /// The highest epoch it was ever in.
     epoch: i32,
-    /// The last high watermark that this process has told.
+    /// The last high watermark that this process reported.
     high_watermark: i64,
-    /// What its last process knew to be committed.
+    /// The committed offset known before the last crash.
     committed: i64,
 }
 
@@ -104,7 +102,7 @@ impl Replica {
     }
 }
 
-/// A batch as all replicas must know it.
+/// A batch, which must be identical on all replicas once committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Entry {
     base_offset: i64,
@@ -114,12 +112,10 @@ struct Entry {
     written: u64,
 }
 
-/// A disk that breaks a promise on which the protocol rests.
+/// A disk fault that violates a durability assumption of Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum BrokenDisk {
-    /// A crash takes the vote.
     ForgetsVotes,
-    /// A crash takes records that were synced.
     LosesSyncedRecords,
 }
 
@@ -132,10 +128,10 @@ struct Sim {
     scheduled: u64,
     /// The first kraft.version and the first voters.
     first: (i16, VoterSet),
-    /// The same in each snapshot.
+    /// The kraft.version and the voters in each snapshot.
     snapshot_voters: BTreeMap<SnapshotId, (i16, VoterSet)>,
     replicas: BTreeMap<i32, Replica>,
-    /// Links from one replica to another that are cut.
+    /// The directed network links that are down.
     cut: BTreeSet<(i32, i32)>,
     is_healed: bool,
     has_lost_a_disk: bool,
@@ -146,7 +142,7 @@ struct Sim {
     upgrades: u64,
     leaders: BTreeMap<i32, i32>,
     votes: BTreeMap<(ReplicaKey, i32), ReplicaKey>,
-    /// Every batch that was ever told to be committed, by base offset.
+    /// Every batch that was ever reported as committed, by base offset.
     committed: BTreeMap<i64, Entry>,
 }
 
@@ -216,7 +212,7 @@ impl Sim {
         let log_end = LogEnd { last_epoch: replica.log.last_epoch().max(latest.epoch), end_offset: replica.log.end_offset() };
         let mut engine = Engine::new(RaftOptions::new(replica.key), replica.quorum_state, log_end, voters, Random::new(seed), self.now_ms);
         engine.set_committed_offset(replica.committed);
-        assert!(engine.epoch() >= replica.epoch, "the epoch of replica {id} fell over a restart");
+        assert!(engine.epoch() >= replica.epoch, "the epoch of replica {id} decreased after a restart");
         (replica.engine, replica.high_watermark) = (Some(engine), 0);
         replica.tell_snapshots();
         replica.fetches += 1;
@@ -251,7 +247,7 @@ impl Sim {
         self.after(delay_ms, Happening::Message { from, to, message });
     }
 
-    /// Hands an event to a replica that is up, and carries out what follows.
+    /// Passes an event to a running replica and executes the resulting commands.
     fn handle(&mut self, id: i32, event: Event) {
         let now_ms = self.now_ms;
         if let Some(engine) = self.replicas.get_mut(&id).and_then(|replica| replica.engine.as_mut()) {
@@ -272,7 +268,7 @@ impl Sim {
                     let key = replica.key;
                     self.one_vote_an_epoch(key, state);
                     if !self.is_healed && self.random.one_in(8) {
-                        // The moment at which a replica has promised something.
+                        // A crash right after persisting the quorum state is the critical case.
                         let delay_ms = self.random.below(20);
                         self.after(delay_ms, Happening::Crash(id));
                     }
@@ -308,7 +304,7 @@ impl Sim {
         }
         let replica = self.replicas.get_mut(&id).expect("a replica");
         let Some(engine) = &replica.engine else { return };
-        assert!(engine.epoch() >= replica.epoch, "the epoch of replica {id} fell");
+        assert!(engine.epoch() >= replica.epoch, "the epoch of replica {id} decreased");
         replica.epoch = engine.epoch();
         if let Some(deadline_ms) = engine.next_deadline_ms() {
             let delay_ms = deadline_ms.saturating_sub(self.now_ms);
@@ -331,7 +327,7 @@ impl Sim {
         let now_ms = self.now_ms;
         let Some(Replica { log, snapshots, engine: Some(engine), fetches, .. }) = self.replicas.get_mut(&to) else {
             if let Message::Fetch(asked) = message {
-                // Nobody listens there.
+                // The target is down, so the connection is refused.
                 self.handle(from, Event::LeaderEnded { leader_id: to, epoch: asked.epoch });
             }
             return;
@@ -412,12 +408,12 @@ impl Sim {
         let (target, asked) = (engine.fetch_target(), engine.fetch(500));
         replica.fetches += 1;
         let number = replica.fetches;
-        // Without an answer until then it asks again.
+        // Retry if no response arrives in time.
         self.after(500, Happening::Fetch { id, number });
         let others: Vec<i32> = self.replicas.keys().copied().filter(|&other| other != id).collect();
         let any = others[self.random.below(others.len() as u64) as usize];
         match target {
-            // A leader that does not answer may have a successor.
+            // An unresponsive leader may have been replaced.
             Some(FetchTarget::Leader(leader)) if !self.random.one_in(10) => self.send(id, leader, Message::Fetch(asked)),
             Some(_) => self.send(id, any, Message::Fetch(asked)),
             None => {}
@@ -476,8 +472,7 @@ impl Sim {
         }
     }
 
-    /// Asks all leaders to add or to remove some replica. At least three voters stay, and a majority
-    /// of them has its disk.
+    /// Requests a voter change. At least three voters remain, most of them with intact disks.
     fn change_voters(&mut self) {
         let ids: Vec<i32> = self.replicas.keys().copied().collect();
         let candidate = self.replicas[&ids[self.random.below(ids.len() as u64) as usize]].key;
@@ -518,7 +513,7 @@ impl Sim {
                 let delay_ms = self.random.below(5_000);
                 self.after(delay_ms, Happening::Restart(id));
             }
-            // One replica, in one direction or both.
+            // Isolate one replica, in one direction or both.
             3 | 4 => {
                 let both = self.random.one_in(2);
                 for &other in &ids {
@@ -528,7 +523,7 @@ impl Sim {
                     }
                 }
             }
-            // Halves.
+            // Partition the network into two halves.
             5 => {
                 let half: BTreeSet<i32> = ids.iter().copied().filter(|_| self.random.one_in(2)).collect();
                 self.cut = ids
@@ -537,7 +532,7 @@ impl Sim {
                     .filter(|(a, b)| half.contains(a) != half.contains(b))
                     .collect();
             }
-            // A voter that the configuration names would vote again with its empty disk.
+            // A static voter could vote twice after losing its disk.
             6 if !self.has_lost_a_disk && id != OBSERVER && self.first.0 > 0 => {
                 self.has_lost_a_disk = true;
                 self.crash(id);
@@ -612,8 +607,7 @@ impl Sim {
         down.into_iter().for_each(|id| self.start(id));
     }
 
-    /// Has everyone the same leader, and everything that was committed when the faults ended, and
-    /// more?
+    /// Returns whether all replicas agree on the leader and have committed past `end_offset`.
     fn has_settled(&self, end_offset: i64) -> bool {
         let mut leaders = self.replicas.values().map(|replica| replica.engine.as_ref().and_then(Engine::leader_id));
         let first = leaders.next().flatten();
@@ -636,8 +630,7 @@ impl Sim {
         }
     }
 
-    /// Everything below a high watermark is the same for everyone, for ever, and on the disks of a
-    /// majority.
+    /// Checks that committed batches never differ or change, and are durable on a majority.
     fn committed_records_stay(&mut self, id: i32, high_watermark: i64) {
         let replica = self.replicas.get_mut(&id).expect("a replica");
         let known = std::mem::replace(&mut replica.high_watermark, high_watermark);
@@ -672,7 +665,7 @@ impl Sim {
     }
 }
 
-/// Plays one history with faults, then without, until the replicas agree.
+/// Runs one simulation with faults, then without, until the replicas converge.
 fn play(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
     let mut sim = Sim::new(seed, kraft_version, broken);
     sim.run_until(FAULTY_MS, |_| false);
@@ -708,7 +701,7 @@ fn an_upgrade_is_lost_and_repeated_in_the_histories() {
     assert!((0..4 * HISTORIES).any(is_repeated));
 }
 
-/// The invariants are worth something only if a broken promise breaks them.
+/// Shows that the invariant checks can fail.
 #[test]
 fn a_disk_that_breaks_its_promise_is_found_in_random_histories() {
     for broken in [BrokenDisk::ForgetsVotes, BrokenDisk::LosesSyncedRecords] {

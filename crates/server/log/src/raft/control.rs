@@ -1,5 +1,4 @@
-//! The control records that KRaft writes into its log and its snapshots, and the batches they come
-//! in.
+//! Encodes and decodes the KRaft control records and batches of the log and its snapshots.
 //!
 //! Their values have no frame; each begins with a version of its own, 0 so far. Source:
 //! `MemoryRecordsBuilder`, KIP-595, KIP-853.
@@ -12,7 +11,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::voters::{ReplicaKey, VoterSet};
 
-/// A control record, taken apart.
+/// A decoded control record.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RaftRecord {
     LeaderChange(LeaderChangeMessage),
@@ -22,7 +21,7 @@ pub enum RaftRecord {
         last_contained_log_timestamp_ms: i64,
     },
     SnapshotFooter,
-    /// A kind that does not concern KRaft, or of a later release.
+    /// A control record type that is unknown or unrelated to KRaft.
     Other(i16),
 }
 
@@ -42,7 +41,7 @@ pub enum RaftRecordError {
 }
 
 impl RaftRecord {
-    /// The first record of every epoch.
+    /// Returns the LeaderChange record that starts an epoch.
     pub fn leader_change(leader_id: i32, voters: &VoterSet, granting: impl Iterator<Item = ReplicaKey>) -> RaftRecord {
         let voter = |id: i32| leader_change_message::Voter { voter_id: id, ..Default::default() };
         RaftRecord::LeaderChange(LeaderChangeMessage {
@@ -89,7 +88,7 @@ impl RaftRecord {
     }
 }
 
-/// A control batch.
+/// Encodes a control batch.
 pub fn control_batch(base_offset: i64, epoch: i32, timestamp_ms: i64, records: &[RaftRecord]) -> Result<Bytes, RaftRecordError> {
     let mut builder = BatchBuilder::new(Compression::None).base_offset(base_offset).partition_leader_epoch(epoch).control(true);
     for record in records {
@@ -98,7 +97,7 @@ pub fn control_batch(base_offset: i64, epoch: i32, timestamp_ms: i64, records: &
     Ok(builder.finish()?)
 }
 
-/// A batch of the state machine's records.
+/// Encodes a batch of state machine records.
 pub fn data_batch(
     base_offset: i64,
     epoch: i32,
@@ -112,7 +111,7 @@ pub fn data_batch(
     Ok(builder.finish()?)
 }
 
-/// A batch as the reader of a log or a snapshot wants it.
+/// A decoded batch of the log or of a snapshot.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogBatch {
     pub base_offset: i64,
@@ -123,7 +122,7 @@ pub struct LogBatch {
     pub content: BatchContent,
 }
 
-/// Control batches and data batches never mix.
+/// The records of a batch: either control records or data records.
 #[derive(Debug, Clone, PartialEq)]
 pub enum BatchContent {
     Control(Vec<RaftRecord>),

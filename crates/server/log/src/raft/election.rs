@@ -14,21 +14,21 @@ use super::quorum_state::QuorumState;
 use super::state::{Ballot, EpochState};
 use super::voters::{ReplicaKey, Voter};
 
-/// How long a voter waits for each one before it when their leader has ended.
+/// The delay between the voters' staggered candidacies after the leader is gone.
 const SUCCESSION_STEP_MS: u64 = 50;
 
-/// A vote that another replica asks for.
+/// A Vote request from another replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VoteAsked {
     pub epoch: i32,
     pub candidate: ReplicaKey,
-    /// The replica that is asked, as the candidate knows it; `None` if the request does not say.
+    /// The key of the addressed voter, if the request contains it.
     pub voter: Option<ReplicaKey>,
     pub log_end: LogEnd,
     pub pre_vote: bool,
 }
 
-/// The answer to it.
+/// The response to a Vote request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VoteAnswer {
     pub error: ErrorCode,
@@ -38,12 +38,12 @@ pub struct VoteAnswer {
 }
 
 impl Engine {
-    /// Decides about a vote. The commands must be carried out before the answer is sent.
+    /// Handles a Vote request. The commands must be executed before the response is sent.
     pub fn vote(&mut self, asked: VoteAsked, now_ms: u64) -> (VoteAnswer, Vec<Command>) {
         let mut commands = Vec::new();
         let VoteAsked { epoch, candidate, voter, log_end, pre_vote } = asked;
         if self.is_asked_by_other_quorum(voter) {
-            // Neither quorum may learn the other's epoch or leader.
+            // The request is from a different quorum, so do not exchange epochs or leaders.
             return (VoteAnswer { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None, granted: false }, commands);
         }
         // A candidate has raised its epoch above that of its log; a prospective one has not yet.
@@ -75,11 +75,10 @@ impl Engine {
         VoteAnswer { error, epoch: self.epoch, leader_id: self.leader_id(), granted }
     }
 
-    /// Would this replica welcome an election? Not while it has a leader that answers.
+    /// Returns whether this replica may grant pre-votes, which it denies while its leader responds.
     ///
-    /// Differs: Kafka's observers never give up a leader that has answered once. One of them may be a
-    /// voter without knowing it yet, because the leader died right after it had added it. The others
-    /// can then need its vote, and would wait for ever.
+    /// Differs: Kafka's observers never time out a leader that has responded once. But if the
+    /// leader died right after making an observer a voter, an election may need that vote.
     fn supports_others(&self, now_ms: u64) -> bool {
         match &self.state {
             EpochState::Leader(_) => false,
@@ -99,7 +98,7 @@ impl Engine {
     }
 
     fn note_vote(&mut self, candidate: ReplicaKey, now_ms: u64, commands: &mut Vec<Command>) {
-        // The candidate has as good a chance as this replica, so it gets a whole timeout.
+        // Give the candidate a full election timeout.
         let deadline_ms = self.election_deadline(now_ms);
         if let EpochState::Unattached { voted, election_deadline_ms, .. } | EpochState::Prospective { voted, election_deadline_ms, .. } =
             &mut self.state
@@ -124,12 +123,11 @@ impl Engine {
             && epoch == self.epoch
             && matches!(self.state, EpochState::Prospective { .. })
         {
-            // A voter of an older release cannot say whether it would elect this replica (before
-            // KIP-996), so the election itself must.
+            // The voter does not support pre-votes (KIP-996), so start the real election.
             self.become_candidate(now_ms, commands);
             return;
         }
-        // An answer to an earlier question says nothing about this one.
+        // Ignore responses to requests of an earlier epoch.
         if self.is_answered_elsewhere(answer.error, answer.leader_id, answer.epoch, now_ms, commands) || epoch != self.epoch {
             return;
         }
@@ -148,12 +146,11 @@ impl Engine {
         } else if ballot.is_lost(voters.len()) && pre_vote {
             self.give_up_standing(now_ms, commands);
         }
-        // A candidate that has lost waits for its deadline: the others need the time to elect
-        // someone.
+        // A losing candidate waits for its timeout, so that another can be elected.
     }
 
-    /// Takes over the epoch and its leader from another node's answer. Returns true if nothing else
-    /// in the answer matters: it is out of date, or the question was, or it is an error.
+    /// Adopts the epoch and leader from a response. Returns true if the rest of it must be ignored,
+    /// because it is an error or because it or its request is stale.
     pub(super) fn is_answered_elsewhere(
         &mut self,
         error: ErrorCode,
@@ -162,8 +159,8 @@ impl Engine {
         now_ms: u64,
         commands: &mut Vec<Command>,
     ) -> bool {
-        // Differs: Kafka also learns from a node that is not the voter which it has asked. Such a
-        // node may lead a quorum of its own.
+        // Differs: Kafka also trusts a node with the wrong voter key, which may lead another
+        // quorum.
         if epoch < self.epoch || matches!(error, ErrorCode::UnknownLeaderEpoch | ErrorCode::InvalidVoterKey) {
             return true;
         }
@@ -172,24 +169,22 @@ impl Engine {
         was_out_of_date || error.is_error()
     }
 
-    /// Takes over a newer epoch, or the leader of this one if none was known.
+    /// Adopts a newer epoch, or the leader of the current epoch if none was known.
     pub(super) fn learn_epoch(&mut self, leader_id: Option<i32>, epoch: i32, now_ms: u64, commands: &mut Vec<Command>) {
         if epoch < self.epoch || leader_id.is_some_and(|id| self.refused_leader == Some((id, epoch))) {
             return;
         }
         if leader_id == Some(self.options.local.id) {
-            // Differs: Kafka stops the node when another one takes it for the leader of an epoch
-            // that it does not lead.
+            // Differs: Kafka stops the node if a peer wrongly names it as an epoch's leader.
             if epoch > self.epoch {
-                tracing::warn!(epoch, "another node says that this one leads an epoch that it has never seen");
+                tracing::warn!(epoch, "another node names this one as the leader of an unknown epoch");
             }
             return;
         }
         match leader_id {
             Some(leader_id) if epoch > self.epoch || self.leader_id().is_none() => self.become_follower(leader_id, epoch, now_ms, commands),
             Some(leader_id) => {
-                // An unattached replica may remember the leader's ID from before a restart, without
-                // having heard from it.
+                // An unattached replica may know the leader's ID only from before a restart.
                 if matches!(self.state, EpochState::Unattached { leader_id: Some(known), .. } if known == leader_id) {
                     self.become_follower(leader_id, epoch, now_ms, commands);
                 }
@@ -199,8 +194,7 @@ impl Engine {
         }
     }
 
-    /// The leader has resigned: this replica stands for election at once if it is the best
-    /// successor, later if it is another.
+    /// Handles EndQuorumEpoch. The preferred successor starts an election now; others back off.
     pub(super) fn leader_resigned(
         &mut self,
         leader_id: i32,
@@ -222,11 +216,10 @@ impl Engine {
         }
     }
 
-    /// The leader is gone: this replica supports others now, and stands for election before it would
-    /// miss the leader.
+    /// Handles the loss of the leader: allows pre-votes and schedules an early election.
     ///
-    /// Differs: Kafka waits until the fetch timeout has passed. Not to wait is as safe, because the
-    /// others refuse a pre-vote while the leader answers them.
+    /// Differs: Kafka waits for the fetch timeout. Starting early is safe, because the other voters
+    /// reject a pre-vote while the leader responds to them.
     pub(super) fn leader_ended(&mut self, ended_id: i32, ended_epoch: i32, now_ms: u64) {
         let is_gone = matches!(&self.state, EpochState::Follower { leader_id, .. } if *leader_id == ended_id);
         if !is_gone || ended_epoch != self.epoch || self.hurried_epoch == self.epoch {
@@ -239,9 +232,8 @@ impl Engine {
         }
     }
 
-    /// Leaves a leader that lacks committed records, and looks for another one or stands for
-    /// election. A replica that can never vote also leaves that leader's epoch, which the right
-    /// leader may not have reached.
+    /// Stops following a leader that lacks committed records. A replica that can never vote also
+    /// leaves that leader's epoch, which the correct leader may not have reached.
     #[doc(hidden)]
     pub fn refuse_leader(&mut self, may_vote: bool, now_ms: u64) -> Vec<Command> {
         let mut commands = Vec::new();
@@ -256,8 +248,7 @@ impl Engine {
         commands
     }
 
-    /// Another voter knows no leader either. Once this holds for a majority, nobody has to wait for
-    /// one: that is so when a cluster starts.
+    /// Records that a voter knows no leader. A majority of those triggers an early election.
     pub(super) fn no_leader_known_to(&mut self, voter_id: i32, epoch: i32, now_ms: u64) {
         let voters = self.voter_set();
         if epoch != self.epoch || voters.get(voter_id).is_none() || !self.is_voter() || self.hurried_epoch == self.epoch {
@@ -277,8 +268,7 @@ impl Engine {
         }
     }
 
-    /// Returns when this voter may stand for election early. The voters do so one after the other,
-    /// so that they do not split the votes.
+    /// Returns when this voter may start an early election, staggered to avoid split votes.
     fn turn_ms(&self, ended_id: Option<i32>, now_ms: u64) -> u64 {
         let voters = self.voter_set();
         let before = voters.iter().filter(|voter| Some(voter.key.id) != ended_id && voter.key.id < self.options.local.id).count();
@@ -287,7 +277,7 @@ impl Engine {
 
     pub(super) fn become_prospective(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         if !self.is_voter() {
-            // It was one when it asked for votes; the voters have changed since.
+            // This replica was removed from the voters after it requested votes.
             self.state = EpochState::Unattached { leader_id: self.leader_id(), voted: self.voted(), election_deadline_ms: NEVER };
             return;
         }
@@ -302,8 +292,7 @@ impl Engine {
         commands.push(Command::RequestVotes { epoch: self.epoch, pre_vote: true, log_end: self.log_end });
     }
 
-    /// The others would not elect this replica, or did not answer in time: it goes back to its
-    /// leader, or looks for one.
+    /// After a lost or timed-out pre-vote, returns to the known leader or becomes unattached.
     pub(super) fn give_up_standing(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         let voters = self.voter_set().len();
         let EpochState::Prospective { leader_id, voted, ballot, election_deadline_ms } = &self.state else { return };
@@ -321,8 +310,7 @@ impl Engine {
         let election_deadline_ms = self.election_deadline(now_ms);
         self.state = EpochState::Candidate { ballot: Ballot::of(self.options.local.id), election_deadline_ms };
         if self.is_only_voter() {
-            // The vote for itself and the victory are one step here, so the file is written once,
-            // with the victory.
+            // The only voter wins at once, so the quorum state is persisted only once.
             self.become_leader(now_ms, commands);
             return;
         }
@@ -338,8 +326,7 @@ impl Engine {
         let voters = self.voter_set();
         let epoch_start_offset = self.log_end.end_offset;
         self.state = EpochState::Leader(Leadership::new(epoch_start_offset, granting.clone(), now_ms));
-        // Others may know of a higher one than this leader can prove yet, so it names none until a
-        // record of its own epoch is committed.
+        // The high watermark is unknown until a record of the new epoch is committed.
         self.high_watermark = None;
         self.persist(commands);
         let granting = voters.iter().filter(|voter| granting.contains(&voter.key.id)).map(|voter| voter.key);
@@ -348,7 +335,7 @@ impl Engine {
         if let (Some(endpoints), Some(voter)) = (&self.local_endpoints, voters.get(self.options.local.id)) {
             current.insert(Voter { endpoints: endpoints.clone(), ..voter.clone() });
         }
-        // The log shall not depend on a snapshot that only the format step wrote.
+        // The log must not depend on the bootstrap snapshot.
         let kraft_version = self.voters.kraft_version();
         if kraft_version > 0 && (!self.voters.is_in_log() || current != voters) {
             records.push(RaftRecord::KRaftVersion(kraft_version));
@@ -365,7 +352,7 @@ impl Engine {
 
     pub(super) fn become_unattached(&mut self, epoch: i32, now_ms: u64, commands: &mut Vec<Command>) {
         self.lose_leadership(commands);
-        // A replica that was about to stand for election does so no later because of this.
+        // Do not postpone an election that is already scheduled.
         let election_deadline_ms = match &self.state {
             _ if !self.is_voter() => NEVER,
             EpochState::Unattached { election_deadline_ms, .. }
@@ -383,7 +370,7 @@ impl Engine {
 
     fn become_follower(&mut self, leader_id: i32, epoch: i32, now_ms: u64, commands: &mut Vec<Command>) {
         self.lose_leadership(commands);
-        // Within the epoch the vote stands, or this replica might vote twice.
+        // Keep the vote within the same epoch, or this replica could vote twice.
         let voted = self.voted().filter(|_| epoch == self.epoch);
         self.epoch = epoch;
         let fetch_deadline_ms = now_ms + self.options.fetch_timeout_ms;
@@ -411,9 +398,8 @@ impl Engine {
     }
 }
 
-/// Returns for how long the successor at `position` of `successors` waits before it stands for
-/// election: the first not at all, each following one twice as long as the one before it. Source:
-/// `KafkaRaftClient.strictExponentialElectionBackoffMs`.
+/// Returns a successor's election backoff: zero for the first, then doubling with each position.
+/// Source: `KafkaRaftClient.strictExponentialElectionBackoffMs`.
 fn succession_backoff_ms(position: Option<usize>, successors: usize, max_ms: u64) -> u64 {
     match position {
         Some(0) => 0,

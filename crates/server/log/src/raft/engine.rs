@@ -1,17 +1,17 @@
-//! One replica of the metadata log: its state, and how events change it. Elections are in
-//! [`super::election`], a leader's view of the other replicas in [`super::leadership`], the
-//! exchange of records in [`super::fetching`].
+//! The Raft state machine of one replica. See [`super::election`] for elections,
+//! [`super::leadership`] for the leader's state and [`super::fetching`] for replication.
 //!
-//! The shell carries out the commands in their order, and each before it hands in the next event. A
-//! command to persist comes before what relies on it. Changes of the voter set are in
-//! [`super::reconfiguration`], and the upgrade of kraft.version is in `upgrade.rs`.
+//! The caller executes all commands in order before it passes in the next event. A persist command
+//! precedes the commands that depend on it. Voter changes are in [`super::reconfiguration`], and
+//! the kraft.version upgrade is in `upgrade.rs`.
 //!
-//! "Committed" means here: synced to the disks of a majority of the voters, in this leader's epoch
-//! or before a record that is. The high watermark is the first offset that is not committed.
+//! A record is committed once it, or a later record, is of the leader's epoch and synced to disk on
+//! a majority of the voters. The high watermark is the first uncommitted offset.
 //!
-//! Invariant: at most one vote an epoch, persisted before it is sent. Invariant: the high watermark
-//! never falls, and passes only committed records. Invariant: no leader makes a replica give up a
-//! record that it knows to be committed. Source: Kafka's `KafkaRaftClient` and `QuorumState`.
+//! Invariant: a replica votes at most once per epoch, and persists the vote before sending it.
+//! Invariant: the high watermark never decreases, and covers only committed records.
+//! Invariant: a replica never discards a record that it knows to be committed.
+//! Source: Kafka's `KafkaRaftClient` and `QuorumState`.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ use super::voters::{ReplicaKey, VoterEndpoint, VoterHistory, VoterSet};
 #[derive(Debug, Clone, Copy)]
 pub struct RaftOptions {
     pub local: ReplicaKey,
-    /// `controller.quorum.election.timeout.ms`; the real timeout is up to twice as long, at random.
+    /// `controller.quorum.election.timeout.ms`. Random jitter can double it.
     pub election_timeout_ms: u64,
     /// `controller.quorum.fetch.timeout.ms`.
     pub fetch_timeout_ms: u64,
@@ -53,73 +53,68 @@ pub struct LogEnd {
     pub end_offset: i64,
 }
 
-/// Something that happens to a replica.
+/// An input to the engine.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// Nothing but time.
+    /// A timer tick.
     Tick,
-    /// The log was appended to (by this leader's state machine or from its leader) and ends here
-    /// now.
+    /// The log has this new end after an append as leader or follower.
     Appended(LogEnd),
-    /// The log was cut, and ends here now.
+    /// The log was truncated to this end.
     Truncated(LogEnd),
     /// The log is durable up to this offset.
     Flushed { end_offset: i64 },
     /// A voter answered a vote or pre-vote of this epoch.
     VoteAnswered { from: i32, epoch: i32, pre_vote: bool, answer: VoteAnswer },
-    /// Another node says that it leads.
+    /// Another node sent BeginQuorumEpoch.
     LeaderAnnounced { leader_id: i32, epoch: i32 },
-    /// The leader of this epoch leads no more and proposes who should stand for election, the best
-    /// first.
+    /// The leader sent EndQuorumEpoch, with its successors in order of preference.
     LeaderResigned { leader_id: i32, epoch: i32, successors: Vec<ReplicaKey> },
-    /// The leader of this epoch leads no more: it says so, or no process listens at its address.
+    /// The leader of this epoch reports that it no longer leads, or refuses connections.
     LeaderEnded { leader_id: i32, epoch: i32 },
     /// Another voter knows no leader of this epoch.
     NoLeaderKnownTo { voter_id: i32, epoch: i32 },
     /// The leader of this epoch sent a part of a snapshot.
     SnapshotPartFetched { epoch: i32 },
-    /// Another node answered an announcement or a resignation.
+    /// Another node responded to BeginQuorumEpoch or EndQuorumEpoch.
     AnnouncementAnswered { error: ErrorCode, epoch: i32, leader_id: Option<i32> },
-    /// Give up leadership in good order.
+    /// Resign the leadership gracefully.
     Resign,
 }
 
-/// Something that the shell must do.
+/// An action that the engine's caller must execute.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Command {
     /// Write the file quorum-state, durably.
     Persist(QuorumState),
     /// Append a control batch of this epoch at the end of the log.
     AppendControl { epoch: i32, records: Vec<RaftRecord> },
-    /// This node leads now; the state machine may append once it has replayed everything before
-    /// `epoch_start_offset`.
+    /// This node is leader. It may append after replaying up to `epoch_start_offset`.
     BecameLeader { epoch: i32, epoch_start_offset: i64 },
-    /// This node leads no more: what is not committed is void for the state machine.
+    /// This node is no longer leader. The state machine must discard uncommitted state.
     LostLeadership { epoch: i32 },
-    /// Everything below is committed.
+    /// The high watermark advanced to this offset.
     HighWatermark(i64),
     /// Fetch this snapshot from the leader, then call [`Engine::install_snapshot`].
     FetchSnapshot(SnapshotId),
     /// Ask all other voters for their (pre-)vote.
     RequestVotes { epoch: i32, pre_vote: bool, log_end: LogEnd },
-    /// Tell these voters who leads.
+    /// Send BeginQuorumEpoch to these voters.
     AnnounceLeader { epoch: i32, to: Vec<ReplicaKey> },
-    /// Tell all other voters that this node leads no more, and who should follow it, the best
-    /// first.
+    /// Send EndQuorumEpoch to the other voters, with the successors in order of preference.
     AnnounceResignation { epoch: i32, successors: Vec<ReplicaKey> },
 }
 
 /// The node that a replica should fetch from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FetchTarget {
-    /// The leader. While it cannot be reached, any bootstrap server instead, which may know of
-    /// another leader.
+    /// The leader, or any bootstrap server while the leader is unreachable.
     Leader(i32),
     /// Any voter or server in `controller.quorum.bootstrap.servers`: its answer names the leader.
     AnyBootstrapServer,
 }
 
-/// The deadline of a state that time alone does not end.
+/// The deadline of a state that has no timeout.
 pub(super) const NEVER: u64 = u64::MAX;
 
 /// One replica of the metadata log.
@@ -127,26 +122,23 @@ pub(super) const NEVER: u64 = u64::MAX;
 pub struct Engine {
     pub(super) options: RaftOptions,
     pub(super) voters: VoterHistory,
-    /// Where this node listens, when that is to stand in the voter set.
+    /// The endpoints that the voter set should list for this node.
     pub(super) local_endpoints: Option<Vec<VoterEndpoint>>,
     pub(super) snapshots: SnapshotRange,
     pub(super) epoch: i32,
     pub(super) state: EpochState,
     pub(super) log_end: LogEnd,
-    /// Up to here the log is on this node's disk.
+    /// The offset up to which the local log is synced to disk.
     pub(super) flushed: i64,
-    /// `None` until this replica knows of a committed record, and again from an election on until
-    /// the new leader has committed one.
+    /// `None` after startup or an election, until a record is known to be committed.
     pub(super) high_watermark: Option<i64>,
-    /// The highest high watermark that this replica has known, also before a restart. The log is
-    /// never cut or replaced below it.
+    /// The highest high watermark seen, across restarts. Truncation never goes below it.
     pub(super) committed: i64,
     /// The leader that lacks committed records, and its epoch. This replica does not follow it.
     pub(super) refused_leader: Option<(i32, i32)>,
-    /// The last epoch whose leader ended, or that began without one. This replica stands for election
-    /// early once in it.
+    /// The last epoch with an early election, which is scheduled at most once per epoch.
     pub(super) hurried_epoch: i32,
-    /// The voters that know no leader of `.0` either.
+    /// An epoch, and the voters that reported knowing no leader in it.
     pub(super) leaderless: (i32, BTreeSet<i32>),
     /// Whether this replica has had no [`Event::Tick`] yet.
     is_starting: bool,
@@ -154,7 +146,7 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// A replica after a start, with what it finds on its disk.
+    /// Creates the engine from the state persisted on disk.
     pub fn new(
         options: RaftOptions,
         stored: Option<QuorumState>,
@@ -170,8 +162,7 @@ impl Engine {
         let (epoch, state) = if log_end.last_epoch > stored.epoch {
             (log_end.last_epoch, EpochState::Unattached { leader_id: None, voted: None, election_deadline_ms })
         } else if stored.leader_id == Some(options.local.id) {
-            // It may have sent records in this epoch that it has lost since, so it leads again in a
-            // new epoch only.
+            // A restarted leader may have lost records that it sent, so it needs a new epoch.
             (stored.epoch, EpochState::Resigned { election_deadline_ms: deadline_ms })
         } else if is_voter && stored.voted == Some(options.local) {
             (stored.epoch, EpochState::Candidate { ballot: Ballot::of(options.local.id), election_deadline_ms })
@@ -182,7 +173,7 @@ impl Engine {
                     let fetch_deadline_ms = now_ms + options.fetch_timeout_ms;
                     EpochState::Follower { leader_id, voted, fetch_deadline_ms, has_fetched: false }
                 }
-                // Nobody knows where a leader listens that is not among the voters.
+                // The address of a leader outside the voter set is unknown.
                 leader_id => EpochState::Unattached { leader_id, voted, election_deadline_ms },
             };
             (epoch, state)
@@ -206,20 +197,18 @@ impl Engine {
         }
     }
 
-    /// Tells where this node listens: when it leads next and the voter set says otherwise, it puts
-    /// that right.
+    /// Sets this node's endpoints. On becoming leader, it updates the voter set if they differ.
     pub fn set_local_endpoints(&mut self, endpoints: Vec<VoterEndpoint>) {
         self.local_endpoints = Some(endpoints);
     }
 
-    /// Tells which snapshots this node has. Replicas that lack what the log no longer holds are
-    /// sent to the latest.
+    /// Sets the available snapshots. Replicas behind the log start are sent the latest.
     pub fn set_snapshots(&mut self, snapshots: SnapshotRange) {
         self.snapshots = snapshots;
         self.set_committed_offset(snapshots.latest.map_or(0, |latest| latest.end_offset));
     }
 
-    /// Tells that everything below `offset` was known to be committed before the start.
+    /// Restores the committed offset that was known before the restart.
     #[doc(hidden)]
     pub fn set_committed_offset(&mut self, offset: i64) {
         self.committed = self.committed.max(offset);
@@ -258,8 +247,7 @@ impl Engine {
         matches!(self.state, EpochState::Leader(_))
     }
 
-    /// The leader of the epoch, as far as it is known. One that resigned is still this epoch's
-    /// leader.
+    /// Returns the leader of the current epoch if known, even if it has resigned.
     pub fn leader_id(&self) -> Option<i32> {
         match &self.state {
             EpochState::Leader(_) | EpochState::Resigned { .. } => Some(self.options.local.id),
@@ -269,7 +257,7 @@ impl Engine {
         }
     }
 
-    /// Everything below is committed, as far as this replica knows.
+    /// Returns the high watermark known to this replica.
     pub fn high_watermark(&self) -> Option<i64> {
         self.high_watermark
     }
@@ -283,7 +271,7 @@ impl Engine {
         voters.map(|voter| voter.key).filter(|voter| voter.id != self.options.local.id).collect()
     }
 
-    /// The node to fetch from now; `None` for a replica that leads or stands for election.
+    /// Returns the node to fetch from, or `None` while leading or running an election.
     pub fn fetch_target(&self) -> Option<FetchTarget> {
         match &self.state {
             EpochState::Follower { leader_id, .. } => Some(FetchTarget::Leader(*leader_id)),
@@ -292,14 +280,14 @@ impl Engine {
         }
     }
 
-    /// When [`Event::Tick`] is due next; monotonic. `None` when time alone changes nothing.
+    /// Returns the monotonic time of the next [`Event::Tick`], or `None` if no timer is set.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let deadline_ms = match &self.state {
             EpochState::Unattached { election_deadline_ms, .. }
             | EpochState::Prospective { election_deadline_ms, .. }
             | EpochState::Candidate { election_deadline_ms, .. }
             | EpochState::Resigned { election_deadline_ms } => *election_deadline_ms,
-            // An observer stands for nothing: it goes on asking.
+            // An observer never starts an election; it keeps fetching.
             EpochState::Follower { fetch_deadline_ms, .. } if self.is_voter() => *fetch_deadline_ms,
             EpochState::Follower { .. } => NEVER,
             EpochState::Leader(_) if self.was_removed() => 0,
@@ -309,8 +297,7 @@ impl Engine {
         (deadline_ms != NEVER).then_some(deadline_ms)
     }
 
-    /// When the leader resigns, unless more voters fetch; monotonic. It waits half as long again as
-    /// the followers wait for it.
+    /// Returns when the leader must resign: 1.5 fetch timeouts after a majority last fetched.
     fn check_quorum_deadline_ms(&self, leadership: &Leadership) -> u64 {
         let contact_ms = leadership.majority_contact_ms(&self.voter_set(), self.options.local, NEVER);
         contact_ms.saturating_add(self.options.fetch_timeout_ms * 3 / 2)
@@ -325,13 +312,13 @@ impl Engine {
         self.voters.latest().is_some_and(|voters| voters.contains(self.options.local))
     }
 
-    /// Returns whether this replica decides alone.
+    /// Returns whether this replica is the only voter.
     pub fn is_only_voter(&self) -> bool {
         self.voters.latest().is_some_and(|voters| voters.is_only(self.options.local))
     }
 
-    /// Returns whether a request to `voter` comes from another quorum than this replica's: this one
-    /// is the only voter, and the sender does not know it by its directory.
+    /// Returns whether a request comes from a different quorum: this replica is the only voter, and
+    /// `voter` does not have its directory id.
     #[doc(hidden)]
     pub fn is_asked_by_other_quorum(&self, voter: Option<ReplicaKey>) -> bool {
         self.is_only_voter() && voter != Some(self.options.local)
@@ -378,8 +365,7 @@ impl Engine {
         commands
     }
 
-    /// Forgets the voters that were set beyond the new end of the log, and that anything there was
-    /// durable.
+    /// Rolls the voter history and the flushed offset back to the new log end.
     pub(super) fn truncated(&mut self, log_end: LogEnd) {
         self.log_end = log_end;
         self.flushed = self.flushed.min(log_end.end_offset);
@@ -387,8 +373,8 @@ impl Engine {
     }
 
     fn tick(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
-        // The only voter has nobody to ask, so it does not wait at its start. Later it does: another
-        // node has deposed it, and must not be deposed in turn while it leads.
+        // The only voter elects itself at once, but only at startup. Later, another node must have
+        // deposed it, and that leader must not be disrupted.
         if std::mem::take(&mut self.is_starting) && self.is_only_voter() && !self.is_leader() {
             self.become_candidate(now_ms, commands);
             return;
@@ -400,7 +386,7 @@ impl Engine {
             EpochState::Leader(_) if self.was_removed() => self.resign(now_ms, commands),
             EpochState::Leader(_) => self.lead_on(now_ms, commands),
             EpochState::Prospective { .. } => self.give_up_standing(now_ms, commands),
-            // Others must not take this node for the leader that they may still find in this epoch.
+            // Bump the epoch, so that others stop treating this node as the leader.
             EpochState::Resigned { .. } => self.become_unattached(self.epoch + 1, now_ms, commands),
             EpochState::Unattached { .. } | EpochState::Follower { .. } | EpochState::Candidate { .. } => {
                 self.become_prospective(now_ms, commands)
@@ -408,8 +394,7 @@ impl Engine {
         }
     }
 
-    /// A leader's own regular work: it resigns unless a majority fetches, and tells the voters that
-    /// do not fetch that it leads.
+    /// Resigns unless a majority fetches, and resends BeginQuorumEpoch to silent voters.
     pub(super) fn lead_on(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         let (voters, local) = (self.voter_set(), self.options.local);
         let EpochState::Leader(leadership) = &self.state else { return };

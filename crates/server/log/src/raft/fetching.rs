@@ -1,10 +1,8 @@
-//! How records get from a leader to the other replicas: they pull with Fetch, which also tells the
-//! leader what they have.
+//! Log replication. Replicas pull with Fetch, which also acknowledges the records they have.
 //!
 //! Both sides work on a [`RaftLog`] and do no other I/O. A follower's log is synced before its next
-//! fetch, because the leader takes the fetch offset for what the follower has on disk. Sources:
-//! `handleFetchRequest` and `handleFetchResponse` in Kafka's `KafkaRaftClient`; `RaftLog` for the
-//! comparison of logs.
+//! fetch, because the leader treats the fetch offset as durable. Sources: `handleFetchRequest` and
+//! `handleFetchResponse` in Kafka's `KafkaRaftClient`; `RaftLog` for the comparison of logs.
 
 use std::cmp::Ordering;
 
@@ -18,7 +16,7 @@ use super::snapshot::SnapshotId;
 use super::state::EpochState;
 use super::voters::{ReplicaKey, VoterHistory, VoterSet};
 
-/// A replica asks for what follows its log.
+/// A replica's Fetch request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchAsked {
     pub from: ReplicaKey,
@@ -30,7 +28,7 @@ pub struct FetchAsked {
     pub max_bytes: usize,
 }
 
-/// The answer to it.
+/// The response to a Fetch request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FetchAnswer {
     pub error: ErrorCode,
@@ -40,15 +38,14 @@ pub struct FetchAnswer {
     pub content: FetchedContent,
 }
 
-/// The part of an answer that concerns the log.
+/// The payload of a Fetch response.
 #[derive(Debug, Clone, PartialEq)]
 pub enum FetchedContent {
     /// Whole batches from the fetch offset on; empty when there are none yet.
     Records(Bytes),
-    /// The logs differ before the fetch offset: the leader's log has this epoch, or none between it
-    /// and the one that was asked for, and it ends here.
+    /// The logs diverge. Holds the leader's last epoch up to the requested one, and its end.
     Diverging(LogEnd),
-    /// The leader's log begins later; the replica must go on from this snapshot.
+    /// The offset is before the leader's log start, so the replica must fetch this snapshot.
     Snapshot(SnapshotId),
 }
 
@@ -59,12 +56,12 @@ pub struct SnapshotRange {
     pub latest: Option<SnapshotId>,
 }
 
-/// Why a follower cannot go on.
+/// Why a follower cannot apply a Fetch response.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum FetchError {
     #[error(transparent)]
     Log(#[from] RaftLogError),
-    #[error("the leader asks to cut the metadata log at {offset}, but what is below {high_watermark} is committed")]
+    #[error("the leader requests truncating the metadata log to {offset}, below the high watermark {high_watermark}")]
     TruncationBelowHighWatermark { offset: i64, high_watermark: i64 },
 }
 
@@ -75,7 +72,7 @@ impl Engine {
         FetchAsked { from: self.options.local, epoch: self.epoch, fetch_offset: end_offset, last_fetched_epoch: last_epoch, max_bytes }
     }
 
-    /// Answers another replica's fetch. The commands must be carried out before the answer is sent.
+    /// Handles a Fetch request. The commands must be executed before the response is sent.
     pub fn answer_fetch(
         &mut self,
         asked: FetchAsked,
@@ -100,7 +97,7 @@ impl Engine {
         Ok((FetchAnswer { error, epoch: self.epoch, leader_id: self.leader_id(), high_watermark, content }, commands))
     }
 
-    /// Returns why this replica cannot answer `from` as the leader of `epoch`, if it cannot.
+    /// Returns the error code for a request that only the leader of `epoch` may serve.
     fn refusal_as_leader(&self, epoch: i32, from: ReplicaKey) -> ErrorCode {
         match epoch.cmp(&self.epoch) {
             Ordering::Less => ErrorCode::FencedLeaderEpoch,
@@ -110,8 +107,7 @@ impl Engine {
         }
     }
 
-    /// Decides whether another replica may read a snapshot here. It may only from the leader, which
-    /// takes the request for a sign of life.
+    /// Validates a FetchSnapshot request. Only the leader serves it, and counts it as contact.
     pub fn answer_snapshot_fetch(&mut self, epoch: i32, from: ReplicaKey, now_ms: u64) -> ErrorCode {
         let refusal = self.refusal_as_leader(epoch, from);
         if let (EpochState::Leader(leadership), Some(voters), ErrorCode::None) = (&mut self.state, self.voters.latest(), refusal) {
@@ -120,7 +116,7 @@ impl Engine {
         refusal
     }
 
-    /// Notes what a replica has on its disk, as its fetch says.
+    /// Records a replica's fetch offset as its durable log end.
     fn fetched(&mut self, from: ReplicaKey, fetch_offset: i64, now_ms: u64, commands: &mut Vec<Command>) {
         let end_offset = self.log_end.end_offset;
         let Some(voters) = self.voters.latest() else { return };
@@ -132,9 +128,8 @@ impl Engine {
         }
     }
 
-    /// Takes over what another node answered to `asked`, this replica's fetch. If the leader lacks
-    /// committed records, the log stays as it is and the result is
-    /// [`FetchError::TruncationBelowHighWatermark`].
+    /// Applies the response to the fetch `asked`. If the leader lacks committed records, leaves the
+    /// log unchanged and returns [`FetchError::TruncationBelowHighWatermark`].
     pub fn take_fetched(
         &mut self,
         asked: &FetchAsked,
@@ -148,15 +143,14 @@ impl Engine {
         {
             return Ok(commands);
         }
-        // An answer that took long may speak of a log that has changed since, and would cut off
-        // what is committed by now.
+        // A stale response could truncate records that have been committed since.
         if (asked.epoch, asked.fetch_offset, asked.last_fetched_epoch) != (self.epoch, self.log_end.end_offset, self.log_end.last_epoch) {
             return Ok(commands);
         }
         match answer.content {
             FetchedContent::Diverging(end) => self.truncate(end, log)?,
             FetchedContent::Snapshot(id) if self.holds(id, log)? => {
-                tracing::debug!(end_offset = id.end_offset, epoch = id.epoch, "the leader offers a snapshot of what this replica has");
+                tracing::debug!(end_offset = id.end_offset, epoch = id.epoch, "the leader offered a snapshot that the local log already covers");
                 return Ok(commands);
             }
             FetchedContent::Snapshot(id) => {
@@ -169,7 +163,7 @@ impl Engine {
             FetchedContent::Records(records) => {
                 let appended = self.append_fetched(&records, log);
                 if matches!(appended, Err(RaftLogError::Full(_))) {
-                    // The leader is there, and a replica without space could not store a vote.
+                    // The leader is alive, and a replica with a full disk could not persist a vote.
                     self.leader_answered(now_ms);
                 }
                 if !appended? {
@@ -200,15 +194,14 @@ impl Engine {
         Ok(read_batches(&bytes).next().and_then(Result::ok).map(|batch| batch.epoch))
     }
 
-    /// Notes that a follower's leader is there.
+    /// Records a response from the leader, which resets the fetch timeout.
     pub(super) fn leader_answered(&mut self, now_ms: u64) {
         if let EpochState::Follower { fetch_deadline_ms, has_fetched, .. } = &mut self.state {
             (*fetch_deadline_ms, *has_fetched) = (now_ms + self.options.fetch_timeout_ms, true);
         }
     }
 
-    /// Cuts the log to where it may agree with the leader's, which has `end`. The next fetch shows
-    /// whether it does.
+    /// Truncates to the diverging epoch `end`. The next fetch shows whether the logs now match.
     fn truncate(&mut self, end: LogEnd, log: &mut impl RaftLog) -> Result<(), FetchError> {
         let local = self.end_of_epoch(log, end.last_epoch);
         let offset = match end.last_epoch {
@@ -219,36 +212,32 @@ impl Engine {
         if offset < self.committed {
             return Err(FetchError::TruncationBelowHighWatermark { offset, high_watermark: self.committed });
         }
-        tracing::info!(offset, "cutting the metadata log: it differs from the leader's");
+        tracing::info!(offset, "truncating the metadata log: it diverges from the leader's");
         log.truncate_to(offset)?;
-        // An empty log goes on where a snapshot ends.
+        // An empty log continues at the end of the snapshot.
         let snapshot = self.snapshots.latest.filter(|snapshot| log.last_epoch() == 0 && snapshot.end_offset == offset);
         let last_epoch = snapshot.map_or(log.last_epoch(), |snapshot| snapshot.epoch);
         self.truncated(LogEnd { last_epoch, end_offset: log.end_offset() });
         Ok(())
     }
 
-    /// Appends batches from the leader and syncs the log. Returns false if they are not what was
-    /// asked for.
+    /// Appends and syncs fetched batches. Returns false if they are malformed or out of order.
     fn append_fetched(&mut self, records: &Bytes, log: &mut impl RaftLog) -> Result<bool, RaftLogError> {
         let (mut batches, mut size_bytes, mut next_offset) = (Vec::new(), 0, log.end_offset());
         for batch in read_batches(records) {
             match batch {
-                // A leader cuts its answer at the size that was asked for, and so perhaps in the
-                // middle of a batch.
+                // The size limit of a response may leave a partial batch at its end.
                 Err(_) if !batches.is_empty() => break,
-                // Differs: Kafka takes an answer that it cannot append for a sign of life all the
-                // same.
+                // Differs: Kafka resets the fetch timeout even if it cannot append the response.
                 Err(error) => {
                     tracing::warn!(%error, "the leader sent a malformed batch");
                     return Ok(false);
                 }
                 Ok(batch) if batch.base_offset != next_offset => {
-                    tracing::warn!(offset = batch.base_offset, next_offset, "the leader sent another batch than the next one");
+                    tracing::warn!(offset = batch.base_offset, next_offset, "the leader sent an out-of-order batch");
                     return Ok(false);
                 }
-                // The leader has changed while the answer was under way, and these are its
-                // successor's (KAFKA-18723).
+                // The batches are from a newer leader than the response (KAFKA-18723).
                 Ok(batch) if batch.epoch > self.epoch => break,
                 Ok(batch) => {
                     next_offset = batch.last_offset + 1;
@@ -268,8 +257,7 @@ impl Engine {
         Ok(true)
     }
 
-    /// Goes on from a snapshot of the leader's in place of the log, which lacks what is in it. The
-    /// snapshot is on disk already. Without effect if the log has got further meanwhile.
+    /// Replaces the log with a fetched snapshot on disk, unless the log has passed it meanwhile.
     pub fn install_snapshot(
         &mut self,
         id: SnapshotId,
@@ -293,13 +281,11 @@ impl Engine {
         Ok(commands)
     }
 
-    /// Returns how the asking replica's log differs from this leader's `log`; `None` if the
-    /// leader's goes on where it ends.
+    /// Returns the diverging epoch or snapshot for a fetch, or `None` if the logs match.
     fn difference(&self, asked: FetchAsked, log: &impl RaftLog) -> Option<FetchedContent> {
         let FetchAsked { fetch_offset, last_fetched_epoch, .. } = asked;
         let SnapshotRange { earliest, latest } = self.snapshots;
-        // For an empty log a snapshot is shorter than the log that led to it. The one that ends at
-        // 0 is from the format step.
+        // An empty replica catches up faster from a snapshot, except the bootstrap one at 0.
         if let Some(latest) = latest.filter(|latest| fetch_offset == 0 && latest.end_offset > 0) {
             return Some(FetchedContent::Snapshot(latest));
         }
@@ -318,12 +304,10 @@ impl Engine {
         (end.last_epoch != last_fetched_epoch || end.end_offset < fetch_offset).then_some(FetchedContent::Diverging(end))
     }
 
-    /// Returns the largest epoch in the log that is not above `epoch`, and where it ends; the end
-    /// of the log if there is none.
+    /// Returns the largest epoch up to `epoch` and its end offset, or else the log end.
     fn end_of_epoch(&self, log: &impl RaftLog, epoch: i32) -> LogEnd {
         let Some((last_epoch, end_offset)) = log.end_offset_for_epoch(epoch) else { return self.log_end };
-        // The records before the log's start are in the snapshot that ends there, and so is their
-        // epoch.
+        // The epoch before the log start is known from the snapshot that ends there.
         let snapshot = self.snapshots.earliest.filter(|earliest| last_epoch == epoch && earliest.end_offset == end_offset);
         LogEnd { last_epoch: snapshot.map_or(last_epoch, |earliest| earliest.epoch), end_offset }
     }

@@ -1,5 +1,4 @@
-//! A leader's view of the other replicas. From it follow the high watermark, and whether the leader
-//! still has a majority.
+//! The leader's view of the other replicas, used for the high watermark and the quorum check.
 //!
 //! Invariant: only the voters' own replicas count. A node that came back with an empty disk has a
 //! voter's ID and another directory, so it is an observer until it is added as a voter. Source:
@@ -15,14 +14,14 @@ use super::voters::{ReplicaKey, Voter, VoterSet};
 /// An observer that has not fetched for this long is forgotten.
 const OBSERVER_SESSION_TIMEOUT_MS: u64 = 300_000;
 
-/// How far a replica is, as its leader knows it.
+/// A replica's replication progress, as seen by the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Up to here the replica has the leader's log on its disk; `None` before it has fetched.
+    /// The replica's durable log end offset, or `None` before its first fetch.
     pub end_offset: Option<i64>,
     /// Monotonic; `None` before the first fetch.
     pub last_fetch_ms: Option<u64>,
-    /// When the replica last had everything; monotonic.
+    /// The monotonic time at which the replica was last caught up.
     pub last_caught_up_ms: Option<u64>,
 }
 
@@ -33,16 +32,15 @@ pub struct Leadership {
     pub epoch_start_offset: i64,
     /// The voters that elected this leader.
     pub granting: BTreeSet<i32>,
-    /// The replicas that have fetched: voters under the key that the voter set has for them, and
-    /// observers.
+    /// The voters (by their key in the voter set) and observers that have fetched.
     progress: BTreeMap<ReplicaKey, Progress>,
-    /// What the voters have said about themselves under kraft.version 0, by node.
+    /// The UpdateRaftVoter reports received under kraft.version 0, by node id.
     reports: BTreeMap<i32, Voter>,
     /// The directory with which each voter has fetched last, where the voter set does not name it.
     directories: BTreeMap<i32, Uuid>,
     /// When the leadership began; monotonic.
     since_ms: u64,
-    /// When the voters that do not fetch are told next who leads; monotonic.
+    /// The monotonic time at which BeginQuorumEpoch is resent to silent voters.
     pub announce_deadline_ms: u64,
 }
 
@@ -64,8 +62,7 @@ impl Leadership {
         self.progress.get(&key).copied().unwrap_or_default()
     }
 
-    /// Notes that `from` has everything before `fetch_offset` on its disk. `end_offset` is the end
-    /// of the leader's own log.
+    /// Records that `from` is durable up to `fetch_offset`. `end_offset` is the leader's log end.
     pub fn fetched(&mut self, voters: &VoterSet, from: ReplicaKey, fetch_offset: i64, end_offset: i64, now_ms: u64) {
         let is_voter = voters.contains(from);
         let key = voters.get(from.id).filter(|_| is_voter).map_or(from, |voter| voter.key);
@@ -80,27 +77,25 @@ impl Leadership {
         }
     }
 
-    /// Notes that a voter is there, although it says nothing about its log.
+    /// Records contact with a voter without updating its log end offset.
     pub fn heard_from(&mut self, voters: &VoterSet, from: ReplicaKey, now_ms: u64) {
         if let Some(voter) = voters.get(from.id).filter(|voter| voter.key.matches(from)) {
             self.progress.entry(voter.key).or_default().last_fetch_ms = Some(now_ms);
         }
     }
 
-    /// Notes what a voter says about itself.
     pub(super) fn note_report(&mut self, voter: Voter) {
         self.reports.insert(voter.key.id, voter);
     }
 
-    /// Returns what a voter has said about itself, unless it fetches with another directory now.
+    /// Returns a voter's UpdateRaftVoter report, unless it now fetches with another directory.
     ///
     /// Differs: Kafka would make the lost disk a voter until the new one has reported.
     pub(super) fn report_of(&self, id: i32) -> Option<&Voter> {
         self.reports.get(&id).filter(|voter| self.directories.get(&id).is_none_or(|&directory| directory == voter.key.directory_id))
     }
 
-    /// Keeps the progress of the voters when their keys get directories. Otherwise the leader would
-    /// miss their fetches, and resign.
+    /// Re-keys the voters' progress when they gain directory ids, so the quorum check still passes.
     pub(super) fn rename_voters(&mut self, before: &VoterSet, after: &VoterSet) {
         for (old, new) in before.iter().zip(after.iter()) {
             if let Some(progress) = self.progress.remove(&old.key) {
@@ -115,11 +110,9 @@ impl Leadership {
         self.progress.iter().filter(is_observer).map(|(&key, &progress)| (key, progress))
     }
 
-    /// Returns the offset before which a majority of the voters has everything on disk; the leader
-    /// itself up to `flushed`.
+    /// Returns the offset that is durable on a majority, counting the leader up to `flushed`.
     ///
-    /// `None` while that majority has not reached this epoch: the records of earlier epochs are not
-    /// safe before (Raft §5.4.2).
+    /// Returns `None` until that majority has reached the current epoch (Raft §5.4.2).
     pub fn majority_offset(&self, voters: &VoterSet, local: ReplicaKey, flushed: i64) -> Option<i64> {
         let mut offsets: Vec<Option<i64>> =
             voters.iter().map(|voter| if is_of(voter, local) { Some(flushed) } else { self.progress(voter.key).end_offset }).collect();
@@ -138,8 +131,7 @@ impl Leadership {
         contacts.get(voters.majority().saturating_sub(1)).copied().unwrap_or(now_ms)
     }
 
-    /// Returns the other voters that have not fetched within `timeout_ms`: they may not know who
-    /// leads.
+    /// Returns the other voters that have not fetched within `timeout_ms`.
     pub fn silent_voters(&self, voters: &VoterSet, local: ReplicaKey, timeout_ms: u64, now_ms: u64) -> Vec<ReplicaKey> {
         let others = voters.iter().map(|voter| voter.key).filter(|key| key.id != local.id);
         let is_silent = |key: &ReplicaKey| self.progress(*key).last_fetch_ms.is_none_or(|at| now_ms.saturating_sub(at) >= timeout_ms);
@@ -159,12 +151,10 @@ impl Leadership {
     }
 }
 
-/// Has an observer stopped fetching long ago?
 fn is_gone(progress: &Progress, now_ms: u64) -> bool {
     progress.last_fetch_ms.is_none_or(|at| now_ms.saturating_sub(at) >= OBSERVER_SESSION_TIMEOUT_MS)
 }
 
-/// Is `replica` this voter?
 fn is_of(voter: &Voter, replica: ReplicaKey) -> bool {
     voter.key.matches(replica)
 }

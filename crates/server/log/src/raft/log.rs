@@ -2,22 +2,20 @@
 
 use bytes::Bytes;
 
-/// The metadata log's failure.
+/// An error of the metadata log.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum RaftLogError {
     /// Fatal to the node that owns the log.
     #[error("{0}")]
     Failed(String),
-    /// There was no space to append; the log is as it was.
+    /// The disk is full. The log is unchanged.
     #[error("{0}")]
     Full(String),
 }
 
-/// The replicated log on this node. Whole batches go in and come out; offsets and epochs are in
-/// them.
+/// The local copy of the replicated log, read and written in whole batches.
 pub trait RaftLog {
-    /// Appends a batch of this leader, which carries its offset and `epoch`; not durable before
-    /// [`RaftLog::flush`].
+    /// Appends a batch with its offset and `epoch` set. Durable only after [`RaftLog::flush`].
     fn append_as_leader(&mut self, batch: &[u8], epoch: i32) -> Result<(), RaftLogError>;
 
     /// Appends batches as the leader sent them; not durable before [`RaftLog::flush`].
@@ -26,8 +24,7 @@ pub trait RaftLog {
     /// Makes everything appended so far durable.
     fn flush(&mut self) -> Result<(), RaftLogError>;
 
-    /// Whole batches from the one that holds `offset` on, about `max_bytes`, at least one; empty at
-    /// the end of the log.
+    /// Reads about `max_bytes` of whole batches from `offset`: at least one, except at the end.
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Bytes, RaftLogError>;
 
     /// The first offset that can be read.
@@ -43,13 +40,13 @@ pub trait RaftLog {
     /// all epochs in the log are above it; `None` if all are below.
     fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)>;
 
-    /// Cuts the log so that it ends at `offset`.
+    /// Truncates the log to end at `offset`.
     fn truncate_to(&mut self, offset: i64) -> Result<(), RaftLogError>;
 
-    /// Empties the log; it goes on at `offset`, where a snapshot ends.
+    /// Empties the log and restarts it at `offset`, the end of a snapshot.
     fn truncate_fully_and_start_at(&mut self, offset: i64) -> Result<(), RaftLogError>;
 
-    /// Forgets what lies before `offset`, which a snapshot holds.
+    /// Deletes the records before `offset`, which a snapshot covers.
     fn delete_before(&mut self, offset: i64) -> Result<(), RaftLogError>;
 
     /// How many bytes the log takes.
@@ -62,7 +59,7 @@ pub struct MemoryLog {
     batches: Vec<(super::control::LogBatch, Bytes)>,
     start_offset: i64,
     durable: usize,
-    /// Appends find no space.
+    /// Makes appends fail as on a full disk.
     #[cfg(test)]
     pub(super) is_full: bool,
 }
@@ -75,7 +72,7 @@ impl MemoryLog {
         self.durable = self.batches.len();
     }
 
-    /// The first offset that a crash can take.
+    /// The first offset that a crash can lose.
     pub fn durable_end_offset(&self) -> i64 {
         self.durable.checked_sub(1).map_or(self.start_offset, |last| self.batches[last].0.last_offset + 1)
     }

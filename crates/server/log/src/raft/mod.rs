@@ -1,12 +1,12 @@
 //! KRaft: how the nodes of a quorum agree on one log (KIP-595, KIP-630, KIP-853, KIP-996).
 //!
-//! [`engine::Engine`] is pure: events go in (a timer, a vote, "the log is durable up to here"),
-//! commands come out, to be carried out in their order. It knows no file, no socket and no clock,
-//! and reaches the log through [`log::RaftLog`]. The shell around it is `broker/quorum/`.
+//! [`engine::Engine`] is a pure state machine that turns events (timers, votes, flushes) into
+//! ordered commands. It uses no files, sockets or clocks, and accesses the log through
+//! [`log::RaftLog`]. The `quorum` module of the control plane drives it.
 //!
-//! Invariant: what a node says or does depends only on what is durable: a command that persists
-//! comes before every command that relies on it. Invariant: the log is opaque here, but for KRaft's
-//! own control records. Sources: Kafka's `KafkaRaftClient`, `QuorumState` and the `EpochState`s.
+//! Invariant: a persist command precedes every command that depends on the persisted state.
+//! Invariant: records are opaque here, except for KRaft's control records.
+//! Sources: Kafka's `KafkaRaftClient`, `QuorumState` and the `EpochState`s.
 
 pub mod control;
 pub mod election;

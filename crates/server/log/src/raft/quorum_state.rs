@@ -1,7 +1,6 @@
 //! The file `quorum-state`: the epoch, its leader and this node's vote, which must survive a crash.
 //!
-//! Source: Kafka's `FileQuorumStateStore` and `QuorumStateData`. Version 1 belongs to kraft.version
-//! 1, version 0 to the ones before.
+//! Source: Kafka's `FileQuorumStateStore`, `QuorumStateData`. Its version is the kraft.version.
 
 use ottla_wire::common::uuid::Uuid;
 use serde_json::{Value, json};
@@ -16,14 +15,13 @@ pub struct QuorumState {
     pub voted: Option<ReplicaKey>,
 }
 
-/// The file cannot be understood.
+/// The `quorum-state` file is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed quorum-state: {0}")]
 pub struct QuorumStateError(String);
 
 impl QuorumState {
-    /// The file's content at the version that `kraft_version` calls for; `voters` stand only in
-    /// version 0.
+    /// Serializes the state in the format for `kraft_version`. Only version 0 includes `voters`.
     pub fn to_text(&self, kraft_version: i16, voters: impl Iterator<Item = i32>) -> String {
         let voted = self.voted.map_or(-1, |voted| voted.id);
         let leader = self.leader_id.unwrap_or(-1);

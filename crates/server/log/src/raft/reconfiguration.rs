@@ -1,6 +1,5 @@
-//! Changes of the voters (KIP-853). A change holds from when it is appended, and the next one has to
-//! wait until it is committed. So two successive sets of voters differ by one voter, and a majority
-//! of the one always shares a voter with a majority of the other.
+//! Voter set changes (KIP-853). A change takes effect when appended, and the next must wait for its
+//! commit. Successive voter sets thus differ by one voter, so their majorities overlap.
 //!
 //! Sources: Kafka's `AddVoterHandler`, `RemoveVoterHandler`, `UpdateVoterHandler`.
 
@@ -19,23 +18,23 @@ const MAX_SILENCE_MS: u64 = 3_600_000;
 pub enum VoterChange {
     Add(Voter),
     Remove(ReplicaKey),
-    /// The voter listens elsewhere, or supports other versions.
+    /// The voter's endpoints or supported versions changed.
     Update(Voter),
 }
 
-/// The reason why the voters stay as they are.
+/// Why a voter change was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VoterChangeRefusal {
     NotLeader,
-    /// The leader has not committed a record of its epoch yet, or not the last change.
+    /// The leader has not yet committed a record of its epoch, or the previous voter change.
     NotReady,
     /// The kraft.version is 0: only the configuration names the voters.
     Static,
     /// A voter has this ID already.
     Duplicate,
-    /// There is no such voter, or no other one.
+    /// The voter does not exist, or is the only one.
     NotFound,
-    /// The new voter does not copy the log.
+    /// The new voter is not replicating the log.
     Lagging,
 }
 
@@ -55,8 +54,7 @@ impl VoterChangeRefusal {
 }
 
 impl Engine {
-    /// Changes the voters. Returns the offset of the record that says so: the change is final once
-    /// the high watermark is above it.
+    /// Changes the voters. Returns the record's offset; the change is final once that commits.
     pub fn change_voters(&mut self, change: VoterChange, now_ms: u64) -> Result<(i64, Vec<Command>), VoterChangeRefusal> {
         let EpochState::Leader(leadership) = &self.state else { return Err(VoterChangeRefusal::NotLeader) };
         if self.voters.kraft_version() < 1 {
@@ -95,8 +93,7 @@ impl Engine {
         Ok((offset, vec![Command::AppendControl { epoch: self.epoch, records: vec![RaftRecord::Voters(voters)] }]))
     }
 
-    /// Returns whether this leader has been removed from the voters for good. It leads until then,
-    /// because nobody else can commit its removal in this epoch.
+    /// Returns whether this leader's removal is committed. Only it can commit that in its epoch.
     pub(super) fn was_removed(&self) -> bool {
         let latest = self.voters.latest_entry();
         latest.is_some_and(|(offset, voters)| !voters.contains(self.options.local) && self.high_watermark.is_some_and(|end| end > offset))

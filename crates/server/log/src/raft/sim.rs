@@ -1,8 +1,6 @@
-//! A node that crashes at every possible point, with the engine, the log and its snapshots in
-//! memory.
+//! Simulates a single node that crashes at every possible point, with its log in memory.
 //!
-//! A counter that grows is the state machine: its records hold the numbers from 0 on, so what must
-//! be in the log is known.
+//! The state machine is a counter that starts at 0, so the expected log content is known.
 
 use bytes::Bytes;
 use ottla_wire::common::histories;
@@ -31,7 +29,7 @@ struct Node<'a> {
     engine: Engine,
     /// The next number to write; all below it are in the log.
     next: u32,
-    /// Everything below this offset is committed, as this process has told.
+    /// The high watermark that this process has reported.
     committed: i64,
     random: &'a mut Random,
 }
@@ -43,7 +41,7 @@ fn number(value: &Bytes) -> u32 {
 }
 
 impl Node<'_> {
-    /// Reads what the disk holds, checking that it is a gapless row of numbers.
+    /// Recovers from the disk, and checks that the numbers have no gaps.
     fn boot<'a>(disk: &'a mut Disk, random: &'a mut Random) -> Node<'a> {
         let mut voters = VoterHistory::default();
         let (id, content) = disk.snapshots.last().expect("the first snapshot");
@@ -76,7 +74,7 @@ impl Node<'_> {
         Node { disk, engine, next, committed: 0, random }
     }
 
-    /// Perhaps the process ends here.
+    /// A point at which the process may crash.
     fn step(&mut self) -> Result<(), Crash> {
         if self.random.one_in(25) { Err(Crash) } else { Ok(()) }
     }
@@ -146,7 +144,7 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Works until a crash; `acknowledged` is the count of numbers that were ever told to be safe.
+    /// Runs until a crash. `acknowledged` counts the numbers ever reported as committed.
     fn live(&mut self, acknowledged: &mut u32) -> Result<(), Crash> {
         self.handle(Event::Tick)?;
         assert!(self.engine.is_leader());

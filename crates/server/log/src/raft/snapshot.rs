@@ -1,4 +1,4 @@
-//! Snapshots: all that a prefix of the log says, in one file (KIP-630).
+//! Snapshots, which store the state at an offset of the log in one file (KIP-630).
 //!
 //! Invariant: a snapshot ends where a batch ends, at or below the high watermark, outside of every
 //! metadata transaction. Sources: Kafka's `RecordsSnapshotWriter`, `Snapshots`,
@@ -34,9 +34,9 @@ impl SnapshotId {
     }
 }
 
-/// A batch in a snapshot is cut at about this size.
+/// The approximate maximum size of a snapshot batch.
 const BATCH_BYTES: usize = 1 << 20;
-/// And at this many records.
+/// The maximum number of records in a snapshot batch.
 const BATCH_RECORDS: usize = 10_000;
 
 /// The content of a snapshot.
@@ -144,7 +144,7 @@ impl Default for SnapshotPolicy {
     }
 }
 
-/// A snapshot that exists.
+/// A snapshot on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredSnapshot {
     pub id: SnapshotId,
@@ -154,13 +154,12 @@ pub struct StoredSnapshot {
 }
 
 impl SnapshotPolicy {
-    /// Is it time for a snapshot, with so many bytes appended, and so much time passed, since the
-    /// last one?
+    /// Returns whether a snapshot is due, given the bytes and time since the last one.
     pub fn is_due(&self, new_bytes: u64, since_last_ms: u64) -> bool {
         new_bytes > 0 && (new_bytes >= self.max_new_record_bytes || (self.max_interval_ms > 0 && since_last_ms >= self.max_interval_ms))
     }
 
-    /// Is the oldest of the snapshots (oldest first) to be deleted? Never the only one.
+    /// Returns whether retention deletes the first (oldest) snapshot. The only one is kept.
     pub fn is_surplus(&self, snapshots: &[StoredSnapshot], log_bytes: u64, now_ms: i64) -> bool {
         let [oldest, _, ..] = snapshots else { return false };
         let total = log_bytes + snapshots.iter().map(|snapshot| snapshot.size_bytes).sum::<u64>();

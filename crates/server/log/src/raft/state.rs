@@ -1,5 +1,4 @@
-//! The states that a replica can be in during an epoch, each with just what it needs. Source:
-//! Kafka's `EpochState` and its kinds.
+//! The states of a replica within an epoch. Source: Kafka's `EpochState`.
 
 use std::collections::BTreeSet;
 
@@ -21,10 +20,10 @@ pub enum EpochState {
         leader_id: i32,
         voted: Option<ReplicaKey>,
         fetch_deadline_ms: u64,
-        /// Has the leader answered a fetch in this epoch? Then this replica supports no one else.
+        /// Whether a fetch succeeded in this epoch. If so, this replica rejects pre-votes.
         has_fetched: bool,
     },
-    /// Asks whether it would be elected (KIP-996), without disturbing anyone: the epoch stays.
+    /// Requests pre-votes (KIP-996) without bumping the epoch.
     Prospective {
         leader_id: Option<i32>,
         voted: Option<ReplicaKey>,
@@ -37,7 +36,7 @@ pub enum EpochState {
         election_deadline_ms: u64,
     },
     Leader(Leadership),
-    /// Led this epoch and does so no more. Only a new epoch may follow.
+    /// Has resigned as this epoch's leader. The next state must have a new epoch.
     Resigned {
         election_deadline_ms: u64,
     },
@@ -64,24 +63,24 @@ pub struct Ballot {
 }
 
 impl Ballot {
-    /// The ballot of a replica that has its own vote.
+    /// Returns a ballot with only the replica's own vote.
     pub fn of(local_id: i32) -> Ballot {
         Ballot { granted: BTreeSet::from([local_id]), rejected: BTreeSet::new() }
     }
 
-    /// Notes a vote. A voter that is asked again may change its mind.
+    /// Records a vote, replacing any earlier one of the same voter.
     pub fn record(&mut self, voter_id: i32, granted: bool) {
         let (into, from) = if granted { (&mut self.granted, &mut self.rejected) } else { (&mut self.rejected, &mut self.granted) };
         from.remove(&voter_id);
         into.insert(voter_id);
     }
 
-    /// Has a majority of `voters` voters said yes?
+    /// Returns whether a majority of `voters` granted the vote.
     pub fn is_won(&self, voters: usize) -> bool {
         self.granted.len() > voters / 2
     }
 
-    /// Have so many of `voters` voters said no that the rest are no majority?
+    /// Returns whether the rejections make a majority of `voters` impossible.
     pub fn is_lost(&self, voters: usize) -> bool {
         voters - self.rejected.len().min(voters) <= voters / 2
     }

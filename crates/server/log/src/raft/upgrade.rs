@@ -3,7 +3,7 @@
 //!
 //! The configuration does not name directories, so each voter reports its own to every new leader.
 //! The upgrade is one control batch with the level and the reported voters. Like any change of the
-//! voters, it holds from when it is appended, and a truncation takes it back.
+//! voters, it takes effect when appended, and truncation reverts it.
 //!
 //! Invariant: the same nodes vote before and after, so all majorities overlap. Sources: Kafka's
 //! `LeaderState.maybeAppendUpgradedKRaftVersion`, `UpdateVoterHandler`.
@@ -20,7 +20,7 @@ use super::voters::{KRAFT_VERSIONS, Voter, VoterSet};
 const DYNAMIC: i16 = 1;
 
 impl Engine {
-    /// Remembers for this epoch what a voter of kraft.version 0 says about itself.
+    /// Records a voter's UpdateRaftVoter report under kraft.version 0, for this epoch.
     #[doc(hidden)]
     pub fn note_reported_voter(&mut self, voter: Voter) -> Result<(), VoterChangeRefusal> {
         let EpochState::Leader(leadership) = &mut self.state else { return Err(VoterChangeRefusal::NotLeader) };
@@ -97,8 +97,8 @@ fn check_support(voter: &Voter) -> Result<(), String> {
 
 /// Checks that the address of `voter` can replace that of `configured`, beside `others`.
 ///
-/// Differs: Kafka writes any address. The configuration has hidden a wrong one so far, and with it
-/// in the log the voters could not reach each other at the next election.
+/// Differs: Kafka accepts any address. A wrong one is unused while the voters are static, but would
+/// break the next election once it is in the log.
 fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result<(), String> {
     let Some(endpoint) = voter.endpoints.first() else { return Ok(()) };
     let is_shared = others.iter().any(|other| other.endpoints.first() == Some(endpoint));
@@ -113,7 +113,7 @@ fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result
     Ok(())
 }
 
-/// Returns whether a host is a name for the machine that uses it.
+/// Returns whether `host` always refers to the local machine.
 fn is_local(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback() || address.is_unspecified())
 }

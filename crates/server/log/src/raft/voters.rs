@@ -9,8 +9,7 @@ use ottla_wire::protocol::messages::{VotersRecord, voters_record};
 /// The levels of kraft.version that this build supports, lowest and highest.
 pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 
-/// A replica of the metadata log: a node and the directory that holds its log, since a node with an
-/// empty disk is another voter.
+/// Identifies a replica by node and directory, so a node with a new disk is a different voter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplicaKey {
     pub id: i32,
@@ -19,8 +18,7 @@ pub struct ReplicaKey {
 }
 
 impl ReplicaKey {
-    /// Is `other` the replica that this key names? A key without a directory names whatever
-    /// directory the node has.
+    /// Returns whether `other` has this key. A key without a directory id matches any directory.
     pub fn matches(self, other: ReplicaKey) -> bool {
         self.id == other.id && (self.directory_id.is_zero() || self.directory_id == other.directory_id)
     }
@@ -68,12 +66,12 @@ impl VoterSet {
         self.voters.get(&id)
     }
 
-    /// Is this replica a voter?
+    /// Returns whether the replica is a voter.
     pub fn contains(&self, key: ReplicaKey) -> bool {
         self.voters.get(&key.id).is_some_and(|voter| voter.key.matches(key))
     }
 
-    /// Is it the only voter?
+    /// Returns whether the replica is the only voter.
     pub fn is_only(&self, key: ReplicaKey) -> bool {
         self.voters.len() == 1 && self.contains(key)
     }
@@ -90,7 +88,7 @@ impl VoterSet {
         self.voters.is_empty()
     }
 
-    /// How many voters decide.
+    /// Returns the size of a majority.
     pub fn majority(&self) -> usize {
         self.voters.len() / 2 + 1
     }
@@ -134,10 +132,9 @@ impl VoterSet {
     }
 }
 
-/// The voter sets and the kraft.version by the offset from which they hold.
+/// The voter sets and kraft.version levels, by the offset at which they took effect.
 ///
-/// Invariant: they hold from when they are appended, before they are committed; a truncation of the
-/// log takes them back.
+/// Invariant: entries take effect when appended, not when committed. Truncation reverts them.
 #[derive(Debug, Clone, Default)]
 pub struct VoterHistory {
     sets: BTreeMap<i64, VoterSet>,
@@ -145,7 +142,7 @@ pub struct VoterHistory {
 }
 
 impl VoterHistory {
-    /// Takes over what a snapshot that ends at `offset` says.
+    /// Loads the voters and kraft.version of a snapshot that ends at `offset`.
     pub fn load_snapshot(&mut self, offset: i64, kraft_version: i16, voters: Option<VoterSet>) {
         self.sets.clear();
         self.kraft_versions.clear();
@@ -163,7 +160,7 @@ impl VoterHistory {
         self.kraft_versions.insert(offset, version);
     }
 
-    /// The log was cut to end at `offset`.
+    /// Removes the entries at or after `offset`.
     pub fn truncate_to(&mut self, offset: i64) {
         self.sets.retain(|&at, _| at < offset);
         self.kraft_versions.retain(|&at, _| at < offset);
@@ -185,7 +182,7 @@ impl VoterHistory {
         self.sets.last_key_value().map(|(_, voters)| voters)
     }
 
-    /// Do the voters come from the log, not just from the snapshot of the format step?
+    /// Returns whether the voters come from the log, not only from the bootstrap snapshot.
     pub fn is_in_log(&self) -> bool {
         self.sets.last_key_value().is_some_and(|(&offset, _)| offset >= 0)
     }

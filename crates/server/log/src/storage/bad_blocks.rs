@@ -14,7 +14,7 @@ use ottla_wire::internal::sync::Mutex;
 pub(super) const BLOCK_BYTES: usize = 4096;
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
-/// Ranges of bytes, in order and with readable bytes between them.
+/// The unreadable byte ranges of a file, sorted and not adjacent.
 #[derive(Default)]
 pub(super) struct BadBlocks(OnceLock<Box<Mutex<Vec<Range<u64>>>>>);
 

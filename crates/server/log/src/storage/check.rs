@@ -1,5 +1,4 @@
-//! Searches whole log directories for damage, for `ottla check`. Only [`repair()`], the other
-//! functions in its file and the restoring of cut records change anything.
+//! Checks log directories for corruption (`ottla check`). Only repairs and restores write.
 //!
 //! Every batch of every segment is read once, and everything else in the directory is compared with
 //! the batches: offset, time and transaction indexes, leader epochs, producer snapshots,
@@ -110,11 +109,11 @@ pub struct CheckedLog {
     pub compacted_to: i64,
     /// The leader epoch file must be rewritten.
     bad_epochs: bool,
-    /// The epochs of the records before the first segment, which no batch here can give back.
+    /// The epochs before the first local segment, which cannot be rebuilt from batches.
     remote_epochs: Vec<(i32, i64)>,
-    /// A repair opens the log with this start, so that a tiered one keeps what it knows of remote records.
+    /// The log start offset for a repair, so that a tiered log keeps its remote state.
     checkpointed_start: i64,
-    /// Recovery would cut the log at `end_offset`.
+    /// Recovery would truncate the log at `end_offset`.
     is_damaged: bool,
     /// The disk cannot read the batches at `end_offset`, so where the log ends is unknown.
     is_unreadable: bool,
@@ -145,7 +144,7 @@ pub struct Checker<'a> {
     topic_ids: BTreeMap<String, (Uuid, PathBuf)>,
 }
 
-/// What the check has learned about the current log so far.
+/// The state accumulated while scanning one log.
 #[derive(Default)]
 struct Walk {
     /// The base offset of the log's first segment.
@@ -278,7 +277,6 @@ impl<'a> Checker<'a> {
         self.found(stray, None, problem, Repair::None);
     }
 
-    /// Reports partitions of the logs from index `from` on that also exist in an earlier directory.
     fn check_duplicates(&mut self, from: usize) {
         for n in from..self.logs.len() {
             let (log, others) = (self.logs[n].clone(), &self.logs[..from]);
@@ -506,7 +504,7 @@ impl<'a> Checker<'a> {
             problem => problem?,
         };
         if let Some((position, problem)) = problem {
-            // A start does not read the markers, so it finds only some of these problems.
+            // Startup does not read the markers, so it detects only some of these problems.
             self.found(&txn_index, position, problem, Repair::Lossless("--repair rebuilds it from the log"));
         }
         Ok(true)

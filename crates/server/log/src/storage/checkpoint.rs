@@ -35,8 +35,7 @@ pub fn read_offsets(path: &Path) -> Result<BTreeMap<TopicPartition, i64>, Storag
     .map(|entries| entries.into_iter().collect())
 }
 
-/// As [`read_offsets`], but a damaged file reads as an empty one too. The logs hold the same facts;
-/// finding them there only takes longer.
+/// Like [`read_offsets`], but treats a corrupt file as empty, since the logs can rebuild it.
 pub fn read_offsets_or_none(path: &Path) -> Result<BTreeMap<TopicPartition, i64>, StorageError> {
     match read_offsets(path) {
         Err(error) if error.reason.kind() == std::io::ErrorKind::InvalidData => {
@@ -62,7 +61,6 @@ pub fn read_epochs(path: &Path) -> Result<Vec<(i32, i64)>, StorageError> {
     read_lines(path, parse_epoch)
 }
 
-/// Parses the content of a leader epoch checkpoint.
 pub(super) fn parse_epochs(content: &[u8]) -> Result<Vec<(i32, i64)>, String> {
     parse_lines(content, parse_epoch)
 }

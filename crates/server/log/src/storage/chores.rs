@@ -1,5 +1,4 @@
-//! Flags the work that logs postpone, so that periodic tasks of a node with many logs need not ask
-//! each log.
+//! Flags for deferred log maintenance, so that periodic tasks need not poll every log.
 //!
 //! Invariant: a flag is set after the work it announces, so the task that clears the flag sees that
 //! work.
@@ -11,20 +10,18 @@ use std::task::{Poll, Waker};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 
-/// The flags of all logs of a node.
+/// The pending maintenance of all logs of a node.
 #[derive(Debug)]
 pub struct Chores {
-    /// The earliest time when a deleted file may be unlinked, monotonic ms; `u64::MAX` if there is
-    /// none.
+    /// The monotonic time when the next deleted file may be unlinked, or `u64::MAX`.
     deletion_due_ms: AtomicU64,
     high_watermark_moved: AtomicBool,
     has_padding: AtomicBool,
     /// The number of changes of the logs' configs.
     config_changes: AtomicU64,
-    /// The partitions with segments that were rolled and are not synced yet, and the task that waits
-    /// for them.
+    /// The partitions with rolled but unsynced segments, and the flush task's waker.
     rolled: Mutex<(BTreeSet<TopicPartition>, Option<Waker>)>,
-    /// The partitions whose log start retention has moved.
+    /// The partitions whose log start offset was advanced by retention.
     shortened: Mutex<BTreeSet<TopicPartition>>,
 }
 
@@ -49,7 +46,6 @@ fn note(flag: &AtomicBool) {
 }
 
 impl Chores {
-    /// Notes a file to be unlinked at `due_ms`.
     pub(super) fn note_deletion(&self, due_ms: u64) {
         self.deletion_due_ms.fetch_min(due_ms, Ordering::AcqRel);
     }
@@ -69,7 +65,6 @@ impl Chores {
         note(&self.high_watermark_moved);
     }
 
-    /// Returns whether the flag was set, and clears it.
     pub(super) fn take_high_watermark(&self) -> bool {
         self.high_watermark_moved.swap(false, Ordering::AcqRel)
     }
@@ -103,12 +98,10 @@ impl Chores {
         self.config_changes.load(Ordering::Acquire)
     }
 
-    /// Notes that retention has moved the start of a log.
     pub(super) fn note_shortened(&self, topic_partition: &TopicPartition) {
         self.shortened.lock().insert(topic_partition.clone());
     }
 
-    /// Returns the partitions that were noted since the last call.
     pub(super) fn take_shortened(&self) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut *self.shortened.lock())
     }

@@ -99,7 +99,6 @@ pub(super) enum CleanError {
     TooLarge { path: PathBuf },
 }
 
-/// The result of a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Round {
     /// Everything below this offset is clean now.

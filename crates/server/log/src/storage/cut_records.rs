@@ -1,5 +1,5 @@
-//! Committed records that a follower has cut from its log, because the leader does not have them.
-//! Kafka destroys them. Here they stay until an operator restores or deletes them:
+//! Committed records that a follower truncated because the leader lacks them. Kafka discards them.
+//! Here they are kept until an operator restores or deletes them:
 //!
 //! ```text
 //!   t-0.<unique>-stray/cut/00000000000000000000.log   the batches from the cut on, in their segments
@@ -22,7 +22,7 @@ use super::fs;
 const RECORDS_DIR: &str = "cut";
 const OFFSETS_FILE: &str = "offsets.json";
 
-/// What was cut from a log.
+/// Describes the committed records that were truncated from a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CutRecords {
     pub(super) topic_id: Option<Uuid>,
@@ -38,7 +38,7 @@ impl CutRecords {
         stray.join(RECORDS_DIR)
     }
 
-    /// Returns the partition of a stray directory, or `None` if it does not hold cut records.
+    /// Returns the partition of a stray directory, or `None` if it does not hold truncated records.
     pub(super) fn partition_of(stray: &Path) -> Option<TopicPartition> {
         let (topic, partition) = stray.file_name()?.to_str()?.strip_suffix(STRAY_DIR_SUFFIX)?.rsplit_once('.')?.0.rsplit_once('-')?;
         let partition = partition.parse().ok()?;

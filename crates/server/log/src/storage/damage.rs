@@ -1,5 +1,4 @@
-//! Bytes of a segment that are not the batches that were written there. Kafka has no such notion: it
-//! fails each read that meets them, for ever.
+//! Tracks corrupt byte ranges of segments. Kafka instead fails every read that hits them.
 //!
 //! ```text
 //!   a read, the cleaner, a move or the scrub meets bytes that it cannot verify
@@ -8,10 +7,10 @@
 //!     -> the node fetches the offsets from another replica, and the log takes them    (log::repair, log_dirs::rebuild)
 //! ```
 //!
-//! Invariant: offsets that cannot be read are never passed over as if they had no records.
-//! Invariant: damage does not take the log directory offline. A block that the disk cannot read is damage
-//! too ([`super::bad_blocks`]); a disk that has failed as a whole is told by its failing writes.
-//! Invariant: damaged bytes are set aside before anything replaces them.
+//! Invariant: unreadable offsets are never skipped as if they had no records.
+//! Invariant: corruption, including [`super::bad_blocks`], does not take the directory offline. A
+//! failed disk is detected by its failing writes.
+//! Invariant: corrupt bytes are quarantined before they are replaced.
 //!
 //! Damage is known in memory only. After a restart the same checks find it again.
 
@@ -36,28 +35,27 @@ static FOUND: LazyLock<watch::Sender<Discoveries>> = LazyLock::new(watch::Sender
 #[derive(Default)]
 pub struct Discoveries {
     pub count: u64,
-    /// When the latest was found, in milliseconds since 1970, and what the log has said of it.
+    /// The time (Unix ms) and the log message of the latest corruption.
     pub latest: Option<(i64, String)>,
 }
 
-/// Returns a channel that changes whenever damage is found, so that nobody has to ask each log.
+/// Returns a channel that is notified whenever corruption is found.
 pub fn discoveries() -> watch::Receiver<Discoveries> {
     FOUND.subscribe()
 }
 
-/// Logs and counts damage in any file, and has `ottla health` tell of it. `what` follows the file's
-/// name and the position.
+/// Logs and counts corruption for `ottla health`. `what` follows the path and position.
 pub fn announce(path: &Path, position: u64, what: std::fmt::Arguments<'_>) {
     let text = format!("{} is damaged at byte {position} {what}", path.display());
     tracing::error!("{text}");
     FOUND.send_modify(|found| *found = Discoveries { count: found.count + 1, latest: Some((SystemClock::new().now_ms(), text)) });
 }
 
-/// For how many more calls of [`age`] reads verify fresh bytes too.
+/// The remaining calls of [`age`] during which reads also verify recently written bytes.
 static DISTRUST: AtomicU8 = AtomicU8::new(0);
 
-/// Has reads verify all bytes until those that are fresh now have aged. It is for a sender that finds a
-/// file shorter than it should be, and does not know whose it is.
+/// Temporarily makes reads verify recently written bytes too. Called when a sender finds a file too
+/// short and does not know which log owns it.
 pub fn distrust_fresh_bytes() {
     DISTRUST.store(2, Ordering::Relaxed);
 }
@@ -76,14 +74,14 @@ pub(super) fn trusts_fresh_bytes() -> bool {
 pub struct Damage {
     pub path: PathBuf,
     pub bytes: Range<u64>,
-    /// The offsets between the sound batches before and after it.
+    /// The offsets between the intact batches before and after the range.
     pub offsets: Range<i64>,
     pub problem: String,
     pub(super) segment_base_offset: i64,
     pub(super) spoils: Spoils,
 }
 
-/// What else is wrong because it had to be rebuilt without the damaged batches.
+/// The derived state that is unreliable because it was rebuilt without the corrupt batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Spoils {
     Nothing,
@@ -110,7 +108,7 @@ impl Damage {
     }
 }
 
-/// What follows the name of the file.
+/// Formats the part of the message after the file name.
 impl std::fmt::Display for Damage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "is damaged at byte {} {}", self.bytes.start, self.harm())
@@ -125,8 +123,8 @@ impl From<Damage> for StorageError {
     }
 }
 
-/// Returns the directory for what is taken out of the log in `dir`, and creates it. It lies in a
-/// stray directory, because Apache Kafka refuses other names and does not look into this one.
+/// Creates the quarantine directory for the log in `dir`. It is nested in a stray directory, where
+/// Apache Kafka neither rejects nor reads it.
 pub(super) fn create_aside_dir(dir: &Path, topic_partition: &TopicPartition) -> Result<PathBuf, StorageError> {
     let aside = dir.with_file_name(damaged_name(topic_partition)).join("damaged");
     fs::create_dir(&aside)?;

@@ -1,12 +1,12 @@
 //! Writes the four offset checkpoints of a log directory, for the periodic tasks and for single logs.
 //! Sources: `LogManager.checkpointRecoveryOffsetsInDir`, `LogCleanerManager.maybeTruncateCheckpoint`.
 //!
-//! Invariant: an entry never vouches for offsets that its log is about to write again. A log lowers
-//! its entries before it is truncated, after recovery has cut it, and when it is created.
-//! Invariant: a log changes its offsets in memory first and its entries afterwards, and a periodic
-//! write that read the offsets before that reads them again. So it cannot bring an entry back.
+//! Invariant: an entry never covers offsets that its log will rewrite. A log lowers its entries
+//! before truncation, after recovery truncated it, and on creation.
+//! Invariant: a log updates its offsets in memory before its entries, and a concurrent periodic
+//! write rereads them, so it cannot restore a stale entry.
 //!
-//! The lock is a leaf.
+//! No other lock is acquired while this module's lock is held.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ type Entries = BTreeMap<TopicPartition, i64>;
 pub(super) struct DirCheckpoints {
     dir: OnceLock<PathBuf>,
     files: Mutex<Files>,
-    /// A follower's log start offset has moved, and waits for the next sweep to write it.
+    /// A follower's log start offset changed and awaits the next periodic write.
     pub(super) starts_are_due: AtomicBool,
 }
 
@@ -105,7 +105,6 @@ fn find(text: &str, wanted: &TopicPartition) -> Option<i64> {
 }
 
 impl DirCheckpoints {
-    /// Sets the log directory that holds the files.
     pub(super) fn attach(&self, dir: &Path) {
         self.dir.get_or_init(|| dir.to_owned());
     }

@@ -30,7 +30,7 @@ pub struct DirHealth {
     stall: AtomicStall,
     given_up: AtomicBool,
     error: Mutex<Option<StorageError>>,
-    /// The directories with committed records that followers have cut.
+    /// The directories that hold committed records truncated by followers.
     cut_records: Mutex<Vec<PathBuf>>,
     /// The duration of each flush of a segment. Source: `LogFlushStats`.
     pub flushes: Histogram,
@@ -56,7 +56,7 @@ impl DirHealth {
         if self.is_online() { Ok(()) } else { self.error().map_or(Ok(()), Err) }
     }
 
-    /// Passes `result` on; an error takes the directory offline.
+    /// Returns `result`, and takes the directory offline if it is an error.
     pub fn note<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &result {
             self.fail(error);
@@ -102,7 +102,7 @@ impl DirHealth {
         self.stall.get()
     }
 
-    /// Returns whether the disk holds up work, and may still answer again.
+    /// Returns whether the disk is blocking work but may still recover.
     #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
         self.stall() != Stall::None && self.is_online()
@@ -113,7 +113,7 @@ impl DirHealth {
         self.stall.replace(stall)
     }
 
-    /// Returns whether the directory is offline with threads that may never return from it.
+    /// Returns whether the directory was taken offline because a file call hung.
     #[doc(hidden)]
     pub fn is_given_up(&self) -> bool {
         self.given_up.load(Ordering::Acquire)

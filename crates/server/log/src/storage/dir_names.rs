@@ -25,7 +25,7 @@ pub(super) fn set_aside_name(topic_partition: &TopicPartition, suffix: &str) -> 
 fn name(topic_partition: &TopicPartition, unique: &str, suffix: &str) -> String {
     let rest = format!("-{}.{unique}{suffix}", topic_partition.partition);
     let topic = &topic_partition.topic;
-    // Topic names are ASCII. Another name is cut between two characters.
+    // Topic names are ASCII, but truncate other names at a character boundary.
     let cut = (0..=topic.len().min(255 - rest.len())).rev().find(|&at| topic.is_char_boundary(at)).unwrap_or(0);
     format!("{}{rest}", &topic[..cut])
 }

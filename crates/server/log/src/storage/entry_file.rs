@@ -29,8 +29,7 @@ const WRITE_AT: usize = 512;
 
 pub(super) struct EntryFile<const SIZE: usize> {
     file: LazyFile,
-    /// The file has content that a power cut could lose. This is kept here because the file may be
-    /// closed before it is synced.
+    /// The file has unsynced content. Tracked here because it may be closed before the sync.
     is_dirty: bool,
     /// Entries `[0, written)` are in the file.
     written: usize,
@@ -86,7 +85,6 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         self.cached_from + self.cache.len()
     }
 
-    /// Returns the size of all entries in bytes.
     pub(super) fn size_bytes(&self) -> u64 {
         (self.len() * SIZE) as u64
     }
@@ -164,8 +162,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         Ok(bytes)
     }
 
-    /// Returns the number of leading entries that satisfy `pred`. All entries that satisfy it must
-    /// come first.
+    /// Like [`slice::partition_point`], over the entries.
     pub(super) fn partition_point(&mut self, pred: impl Fn(&[u8; SIZE]) -> bool) -> Result<usize, StorageError> {
         if let Some(first) = self.cache.first()
             && pred(first)

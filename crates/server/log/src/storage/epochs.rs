@@ -75,7 +75,7 @@ impl LeaderEpochs {
         self.entries.iter().copied().take_while(|&(_, start)| start < offset).collect()
     }
 
-    /// Replaces the entries in memory. The file follows only if there are some.
+    /// Replaces the entries in memory. The file is rewritten only if `entries` is not empty.
     pub(super) fn replace(&mut self, entries: &[(i32, i64)]) {
         self.entries.clear();
         self.is_unwritten = false;

@@ -1,5 +1,4 @@
-//! Why a log operation failed. `replication::partition` maps these errors to the protocol's error
-//! codes.
+//! The errors of log operations. The replication crate maps them to protocol error codes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -55,7 +54,7 @@ impl StorageError {
         self.reason.get_ref()?.downcast_ref::<BadBlock>().map(|block| block.0)
     }
 
-    /// Keeps the error of a read from taking the directory offline, if a bad block can have caused it.
+    /// Marks a read error as non-fatal corruption if a bad block may have caused it.
     pub(super) fn into_damage_if_unreadable(self) -> StorageError {
         if !self.is_unreadable() {
             return self;

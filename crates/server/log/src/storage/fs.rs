@@ -137,7 +137,7 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
     }
     work();
     drop(work);
-    let lost = |path| StorageError::new(path, io::Error::other("a sync came to no end"));
+    let lost = |path| StorageError::new(path, io::Error::other("a sync did not complete"));
     paths.iter().map(|path| results.recv().unwrap_or_else(|_| Err(lost(path)))).fold(Ok(()), Result::and)
 }
 
@@ -166,8 +166,7 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     all_granted(path, granted, content.len())
 }
 
-/// Fails if less was granted than wanted. Only tests grant less, to imitate a disk that becomes
-/// full during a write.
+/// Fails after a partial write, which tests inject to simulate a full disk.
 fn all_granted(path: &Path, granted: usize, wanted: usize) -> Result<(), StorageError> {
     if granted == wanted { Ok(()) } else { Err(StorageError::new(path, ErrorKind::StorageFull.into())) }
 }
@@ -270,7 +269,7 @@ pub fn remove_dir_all(path: &Path) -> Result<(), StorageError> {
 }
 
 pub fn exists(path: &Path) -> bool {
-    // Even in a directory that was given up, because "absent" would be a wrong answer.
+    // Also runs in a hung directory, because returning false would be wrong.
     let _call = Call::unbarred(path);
     path.exists()
 }

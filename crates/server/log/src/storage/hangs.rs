@@ -1,4 +1,4 @@
-//! Notices file calls that do not return, and fails their directories after a limit.
+//! Detects hung file calls, and fails their log directories after a timeout.
 //!
 //! Invariant: time counts only as the caller of [`HangWatch::look`] reports it, so a pause of the
 //! whole process is not held against a disk.
@@ -32,7 +32,7 @@ pub struct HangLimits {
     pub bulk_call_ms: u64,
 }
 
-/// What one look has found.
+/// The result of one check for hung calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sight {
     /// A call is under way.
@@ -44,7 +44,7 @@ pub struct Sight {
     pub steps_in_bulk_calls: usize,
     /// A directory has just become [`Stall::Long`].
     pub has_new_stall: bool,
-    /// A directory has just been given up.
+    /// A directory has just been taken offline.
     pub has_given_up: bool,
 }
 
@@ -56,19 +56,19 @@ pub struct HangWatch {
 
 struct Watched {
     path: PathBuf,
-    /// The name that the kernel has for it.
+    /// The path with symlinks resolved.
     real_path: PathBuf,
     health: Arc<DirHealth>,
 }
 
-/// A thread that was busy at the last look.
+/// A thread that was busy at the last check.
 struct Seen {
     thread: Arc<calls::Thread>,
     call: Age,
     step: Age,
 }
 
-/// The number of a call or a step, and for how long it has been seen.
+/// The sequence number of a call or step, and how long it has been running.
 #[derive(Clone, Copy, Default)]
 struct Age {
     number: Option<u64>,
@@ -87,7 +87,7 @@ impl HangWatch {
         HangWatch { dirs: dirs.into_iter().map(watched).collect(), threads: Vec::new() }
     }
 
-    /// Looks at all threads, `passed_ms` after the last look, and updates the directories' health.
+    /// Checks all threads, `passed_ms` after the last check, and updates directory health.
     pub fn look(&mut self, passed_ms: u64, limits: HangLimits) -> Sight {
         let before = std::mem::take(&mut self.threads);
         for thread in calls::threads() {

@@ -1,10 +1,10 @@
-//! Inflates a client's compressed batch in one piece and surveys its records, which is the fast way
-//! to validate it. Nearly every batch is small and regular enough for that.
+//! The fast path of batch validation: decompresses a produced batch into one buffer and scans its
+//! records. Nearly every batch is small and regular enough for it.
 //!
-//! Nothing here refuses a batch. If one is large, broken or framed in an unusual way, its content
-//! stays [`Content::Unknown`], and the validator streams it record by record.
+//! This module never rejects a batch. A large, malformed or unusually framed one stays
+//! [`Content::Unknown`], and the validator streams it record by record.
 //!
-//! Invariant: this way yields a survey only of records that the streaming way reads too.
+//! Invariant: the fast path accepts only records that the streaming path can read too.
 //! Invariant: the work for a batch ends after about `MAX_INFLATED_BYTES`.
 
 use std::io::Cursor;
@@ -16,10 +16,9 @@ use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchView, LOG_OVERHEAD, Surve
 use ottla_wire::protocol::compression::Compression;
 use zstd::zstd_safe::{self, DCtx};
 
-/// The most that is inflated in one piece, which takes a millisecond or two. Clients send at most
-/// this much unless they are configured otherwise.
+/// The fast path's decompressed size limit (1-2 ms of work). Default clients stay within it.
 const MAX_INFLATED_BYTES: usize = 1 << 20;
-/// The place of the length in a batch's header.
+/// The byte range of the length field in a batch header.
 const LENGTH: std::ops::Range<usize> = 8..12;
 /// The byte of a batch's header that holds the codec, and the codec's bits in it.
 const CODEC: (usize, u8) = (22, 0x07);
@@ -28,31 +27,29 @@ const CODEC: (usize, u8) = (22, 0x07);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
     Unknown,
-    /// The operator trusts the producers, so the header may stand for the records.
+    /// Producers are configured as trusted, so validating the header may suffice.
     Trusted,
-    /// The records were inflated to this size. They have no survey if something about them is wrong
-    /// or unusual.
+    /// The decompressed size, with a summary of the records unless they are invalid or unusual.
     Inflated {
         size_bytes: usize,
         survey: Option<Survey>,
     },
 }
 
-/// The decoders and buffers that are not in use. Creating them costs more than inflating a small
-/// batch. There are at most as many as threads have inflated at the same time.
+/// A pool of decoders and buffers, which cost more to create than a small batch to decompress. Its
+/// size is bounded by the number of concurrent users.
 #[derive(Default)]
 pub struct Inflaters {
     idle: Mutex<Vec<Inflater>>,
 }
 
 impl Inflaters {
-    /// Inflates and surveys a compressed batch.
+    /// Decompresses a batch and scans its records.
     pub fn inspect(&self, batch: &BatchView<'_>) -> Content {
         self.inspect_and_read(batch, None)
     }
 
-    /// As [`Inflaters::inspect`]. If the batch was inflated, `read` gets it without compression and
-    /// with a checksum that no longer fits.
+    /// Like [`Inflaters::inspect`], and passes the decompressed batch (stale CRC) to `read`.
     pub(crate) fn inspect_and_read(&self, batch: &BatchView<'_>, read: Option<&mut dyn FnMut(&BatchView<'_>)>) -> Content {
         if batch.payload().len() > MAX_INFLATED_BYTES {
             return Content::Unknown;
@@ -72,7 +69,7 @@ impl Inflaters {
         content
     }
 
-    /// Frees the memory of those that are not in use. Called about once a second.
+    /// Frees the idle decoders. Called about once a second.
     pub fn release(&self) {
         let idle = std::mem::take(&mut *self.idle());
         drop(idle);
@@ -109,8 +106,7 @@ impl Inflater {
 
     /// Appends the content of exactly one gzip member without optional fields (RFC 1952).
     ///
-    /// libdeflate would be a little faster, but it accepts streams that the zlib of a Java consumer
-    /// refuses.
+    /// libdeflate is slightly faster, but accepts streams that a Java consumer's zlib rejects.
     fn gzip(&mut self, member: &[u8]) -> Option<()> {
         /// The magic, the method deflate, and no flags.
         const BEGIN: [u8; 4] = [0x1f, 0x8b, 8, 0];

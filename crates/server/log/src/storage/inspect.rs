@@ -80,8 +80,7 @@ pub struct LogBatches<'a> {
     end: u64,
 }
 
-/// A batch's header and its place. Only the batch's length was checked: the file holds that many
-/// bytes.
+/// A batch's header and position. Only its length was checked against the file size.
 #[derive(Clone, Copy, Debug)]
 pub struct LogBatch {
     pub position: u64,

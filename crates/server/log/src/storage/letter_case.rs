@@ -15,7 +15,7 @@ pub(crate) fn is_ignored_in(dir: &Path) -> bool {
     fs::exists(&dir.join(META_PROPERTIES.to_ascii_uppercase()))
 }
 
-/// Fails if `name` leads to an entry of `dir` whose own name differs in case.
+/// Fails if `name` resolves to an entry of `dir` that is spelled in a different case.
 pub(super) fn check_name(dir: &Path, name: &str) -> Result<(), StorageError> {
     let path = dir.join(name);
     if !fs::exists(&path) {

@@ -1,5 +1,4 @@
-//! The progress of loading the logs at a start: counters that the loading threads increase and
-//! others read at any time.
+//! Shared counters for the progress of log loading at startup.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

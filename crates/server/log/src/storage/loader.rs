@@ -1,5 +1,4 @@
-//! Opens a log: finishes interrupted swaps, rebuilds missing files, cuts a torn end. Source:
-//! `LogLoader`.
+//! Loads a log: finishes swaps, rebuilds files, truncates a torn tail. Source: `LogLoader`.
 //!
 //! 1. `.deleted` and `.cleaned` files are removed; complete `.swap` files replace the segments that
 //!    they were made from.
@@ -56,7 +55,7 @@ pub(super) type Segments = BTreeMap<i64, Arc<Segment>>;
 pub(super) struct Loaded {
     pub(super) segments: Segments,
     pub(super) log_start_offset: i64,
-    /// Where the log starts if it is tiered, if that is before its first segment.
+    /// The log start offset if the log is tiered and starts before its first local segment.
     pub(super) earlier_start: Option<i64>,
     pub(super) signs: Signs,
     pub(super) recovery_point: i64,
@@ -141,9 +140,9 @@ struct LogLoader<'a> {
     /// Snapshots of recovered segments. They are synced together later, because a crash can leave
     /// many logs to recover.
     unsynced_snapshots: RefCell<Vec<PathBuf>>,
-    /// The recovered segments by base offset, and whether something was cut off.
+    /// The recovered segments by base offset, and whether each was truncated.
     recovered: RefCell<BTreeMap<i64, bool>>,
-    /// Where the last segment ends whose log was found missing or shortened.
+    /// The end offset of the last segment whose `.log` file is missing or too short.
     lost_below: Cell<i64>,
     /// The producer state after the last recovered segment.
     recovered_producers: RefCell<Option<ProducerState>>,
@@ -195,11 +194,11 @@ impl LogLoader<'_> {
         }
         let mut log_end_offset = None;
         if let Some(last) = segments.values().next_back() {
-            // It has been recovered, or ends with a whole batch, or with batches that the disk cannot read.
+            // The segment was recovered, or ends with a whole batch or with unreadable ones.
             let ((mut end, position), synced_end) = (last.read_end()?, self.options.recovery_point);
             let is_unreadable = position < last.size_bytes() && last.has_bad_blocks();
             if is_unreadable && !(self.options.had_clean_shutdown && end < synced_end) {
-                // Nothing says where the log ends.
+                // The log end offset cannot be determined.
                 return Err(StorageError::of_bad_block(last.path(), block_at(position).start));
             }
             if self.options.had_clean_shutdown && end != synced_end && (is_unreadable || last.would_end_at(synced_end)?) {
@@ -227,7 +226,7 @@ impl LogLoader<'_> {
             let base_offset = self.options.log_start_offset;
             let segment = Segment::begin(self.dir(), base_offset, &self.options.config, self.now_ms);
             if base_offset > 0 {
-                // No checkpoint keeps a start at the first segment, so the segment's name must.
+                // Only the first segment's file name records this log start offset.
                 segment.create_files()?;
                 fs::sync_dir(self.dir())?;
             }
@@ -258,7 +257,7 @@ impl LogLoader<'_> {
         let mut producers = self.new_producer_state()?;
         let was_cut = producers.latest_snapshot_offset().is_some_and(|offset| offset > log_end_offset);
         producers.remove_stray_snapshots(&segments.keys().copied().collect::<Vec<_>>())?;
-        // Recovering a segment for its indexes' sake may have removed the snapshots of later segments.
+        // Rebuilding a segment's indexes may have removed the snapshots of later segments.
         let clean = self.options.had_clean_shutdown && self.recovered.borrow().is_empty();
         // A tiered log needs the snapshot at its first segment.
         let start = earlier_start.filter(|_| producers.has_snapshot(first_base_offset)).unwrap_or(log_start_offset);
@@ -284,9 +283,9 @@ impl LogLoader<'_> {
         })
     }
 
-    /// Notes if the log ends before records that it had synced, and returns that with the earlier signs.
+    /// Returns the log's marker flags, and sets the lost-end flag if synced records are missing.
     fn signs(&self, log_end_offset: i64) -> Result<Signs, StorageError> {
-        // After a clean stop the checkpoint is exact, while the mark may be from before a truncation.
+        // After a clean stop the checkpoint is exact; the tail marker may predate a truncation.
         let synced_below = if self.options.had_clean_shutdown { self.options.recovery_point } else { self.synced_below() };
         let is_short = log_end_offset < synced_below && !self.options.records_count_when_flushed;
         if is_short {
@@ -326,27 +325,25 @@ impl LogLoader<'_> {
         producers.store_snapshot(first, &self.new_producer_state()?.into_snapshot(open.into_iter()))
     }
 
-    /// Writes the log start down before rebuilt epochs, which begin at the first segment, could pass for it.
+    /// Checkpoints the log start offset, so that rebuilt epochs are not mistaken for it.
     fn keep_start(&self, start: i64) -> Result<(), StorageError> {
         self.options.dir_health.checkpoints.ensure(checkpoint::LOG_START_OFFSET_CHECKPOINT, &self.options.topic_partition, start)
     }
 
-    /// Returns the offset below which closed segments were synced. The mark moves with each roll, long
-    /// before the checkpoint does.
+    /// Returns the offset below which closed segments were synced. The unsynced-tail marker moves
+    /// with each roll, long before the checkpoint does.
     fn synced_below(&self) -> i64 {
         self.options.recovery_point.max(self.unsynced_tail.start().unwrap_or(0))
     }
 
-    /// Returns the offset from which on an unclean stop can have torn the log. A segment that was lost
-    /// is not torn, and those after it must stay.
+    /// Returns the offset where recovery starts. It skips lost segments, to keep later ones.
     fn recovery_start(&self) -> i64 {
         self.options.recovery_point.max(self.lost_below.get())
     }
 
-    /// Looks at each offset index without a log. If a deletion was interrupted, the index goes before the
-    /// evidence of that. If the segment was synced and others follow it, its log is lost. It then gets an
-    /// empty one, which is [`damage`], so that neither readers nor replicas pass over it. Returns the
-    /// files that the directory then holds.
+    /// Handles offset indexes without a `.log` file, and returns the new directory listing. After
+    /// an interrupted deletion, the index is removed before the `.deleted` files. A synced segment
+    /// with successors was lost: it gets an empty file, which is [`damage`], so no reader skips it.
     fn explain_orphans(&self) -> Result<Vec<PathBuf>, StorageError> {
         let (bases, mut has_changed) = (segment_base_offsets(&self.found), false);
         let is_swapping = self.found.iter().any(|path| file_name(path).ends_with(SWAP_SUFFIX));
@@ -369,8 +366,8 @@ impl LogLoader<'_> {
             }
             has_changed |= is_lost || is_deleted;
         }
-        // Recovery would see nothing wrong in a log that has lost whole batches at its end, as an earlier
-        // start's empty one has, and rebuild the indexes that show it.
+        // Detect segments that lost whole batches before recovery rebuilds the indexes that prove
+        // it.
         for pair in bases.windows(2).filter(|pair| !is_swapping && pair[1] <= self.synced_below()) {
             if pair[1] > self.recovery_start() && self.open(pair[0])?.lacks_last_batches()? {
                 self.lost_below.set(pair[1]);
@@ -414,7 +411,7 @@ impl LogLoader<'_> {
         let first_cleaned = cleaned.iter().filter_map(|path| base_offset_of(path)).min().unwrap_or(i64::MAX);
         let (invalid, swaps): (Vec<_>, Vec<_>) =
             swaps.into_iter().partition(|path| base_offset_of(path).is_none_or(|base| base >= first_cleaned));
-        // These go first and for good, because only the cleaned files show that they are invalid.
+        // Delete these first and durably: only the `.cleaned` files show that they are invalid.
         invalid.iter().try_for_each(|path| fs::remove_file(path))?;
         // A killed process may also have left renames unsynced, on which this log will now build.
         if !invalid.is_empty() || !swaps.is_empty() || has_deleted {
@@ -489,8 +486,8 @@ impl LogLoader<'_> {
         Ok(segments)
     }
 
-    /// Returns whether the last segment can take appends although its transaction index does not fit it.
-    /// That happens when a marker is damaged, and recovery would cut the sound batches after it.
+    /// Returns whether the last segment is appendable despite a mismatched transaction index. A
+    /// corrupt marker causes that, and recovery would truncate the intact batches after it.
     fn can_go_on_in(&self, last: &Segment) -> Result<bool, StorageError> {
         let end_offset = self.options.recovery_point;
         let ends_well = last.offset_and_time_indexes_are_sane()? && last.read_end()? == (end_offset, last.size_bytes());
@@ -500,8 +497,8 @@ impl LogLoader<'_> {
         Ok(ends_well)
     }
 
-    /// Recovers a segment. If it must be cut, the segments at the offsets in `later` are deleted
-    /// first, because afterwards nothing would show that they follow a hole.
+    /// Recovers a segment. If it must be truncated, the segments at the offsets in `later` are
+    /// deleted first, because afterwards nothing would show that they follow a hole.
     ///
     /// With `keeps_snapshots` the later producer snapshots stay, unless the segment is cut. A replay
     /// cannot replace them: compaction may have removed the marker of a transaction that is open in
@@ -543,10 +540,9 @@ impl LogLoader<'_> {
         Ok(())
     }
 
-    /// Deletes the segments at the offsets in `later`, because `segment` is about to be cut. What was
-    /// synced is not a torn end, and is set aside first.
+    /// Deletes the `later` segments before `segment` is truncated. Synced data is quarantined.
     fn before_cut(&self, segment: &Segment, cut: Boundary, later: &[i64]) -> Result<(), StorageError> {
-        // The mark says nothing of the last segment, because a truncation leaves it where it was.
+        // The tail marker is unreliable for the last segment, because truncation does not move it.
         if cut.offset < self.options.recovery_point || later.first().is_some_and(|&next| next <= self.synced_below()) {
             let keep = || {
                 let aside = damage::create_aside_dir(self.dir(), &self.options.topic_partition)?;
@@ -625,8 +621,7 @@ impl LogLoader<'_> {
         true
     }
 
-    /// Deletes the last segments at once, because a log that is being loaded has no readers. The
-    /// newest goes first, and each for good before the next, so that a crash leaves no hole.
+    /// Deletes trailing segments now, newest first and each durably, so a crash leaves no hole.
     fn delete(&self, base_offsets: &[i64]) -> Result<(), StorageError> {
         for base_offset in base_offsets.iter().rev() {
             let path = |suffix| segment_path(self.dir(), *base_offset, suffix, "");
@@ -660,8 +655,7 @@ fn file_name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or("")
 }
 
-/// Returns the base offset in the name of a segment's file, whatever its suffixes, or None for
-/// other files.
+/// Parses the base offset from a segment file's name, ignoring its suffixes.
 fn base_offset_of(path: &Path) -> Option<i64> {
     let (digits, rest) = file_name(path).split_at_checked(20)?;
     let known = [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, ".snapshot"];
@@ -671,7 +665,6 @@ fn base_offset_of(path: &Path) -> Option<i64> {
     digits.parse().ok()
 }
 
-/// Returns the base offsets of the segments among a log's files.
 pub(super) fn segment_base_offsets(files: &[PathBuf]) -> Vec<i64> {
     files.iter().filter(|path| file_name(path).ends_with(LOG_SUFFIX)).filter_map(|path| base_offset_of(path)).collect()
 }

@@ -187,14 +187,13 @@ pub struct Log {
 impl Log {
     /// Opens or creates the log, and recovers it if `had_clean_shutdown` is false.
     pub fn open(options: LogOptions) -> Result<Log, StorageError> {
-        // The entries go first, because a start would apply them to the new directory.
+        // Remove stale checkpoint entries first, or a restart would apply them to the new log.
         let forget = || if fs::exists(&options.dir) { Ok(()) } else { options.dir_health.checkpoints.forget(&options.topic_partition) };
         let opened = forget().and_then(|()| fs::create_dir(&options.dir)).and_then(|is_new| Log::open_inner(&options, is_new, false));
         options.dir_health.note_unless_full(opened)
     }
 
-    /// Opens a log whose directory is known to exist. `is_start_known` tells a log start offset of 0
-    /// from a missing entry.
+    /// Opens an existing log. `is_start_known` is false if the checkpoint has no start offset.
     pub(super) fn load(options: LogOptions, is_start_known: bool) -> Result<Log, StorageError> {
         // A directory must not stay online without one of its logs.
         let loaded = Log::open_inner(&options, false, is_start_known).map_err(|error| {
@@ -291,8 +290,7 @@ impl Log {
         Ok(writer)
     }
 
-    /// Passes `result` on. An error takes the directory offline, unless the log was closed, which
-    /// removes its files from there.
+    /// Returns `result`. An error takes the directory offline, unless the log is closed.
     fn note<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note(result) }
     }
@@ -302,7 +300,7 @@ impl Log {
         if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note_unless_full(result) }
     }
 
-    /// Waits for the change that is under way, and returns whether the log is in use.
+    /// Waits for any change in progress, and returns whether the log is still open.
     pub(super) fn is_settled(&self) -> bool {
         self.open_writer().is_ok()
     }
@@ -401,7 +399,6 @@ impl Log {
         self.dir.read().clone()
     }
 
-    /// Returns the state of this log's compaction.
     pub(super) fn cleaning(&self) -> &Cleaning {
         &self.cleaning
     }
@@ -464,8 +461,7 @@ impl Log {
         Ok(())
     }
 
-    /// Closes the log, whose directory the caller is about to rename to `dir`. Nothing may change the
-    /// log afterwards.
+    /// Closes the log for changes before the caller renames its directory to `dir`.
     pub(super) fn mark_closed(&self, dir: PathBuf) {
         self.close_in(&mut self.writer(), dir);
     }

@@ -116,7 +116,6 @@ pub struct LogDir {
     pub cordoned: bool,
 }
 
-/// The internal state of one log directory.
 struct Dir {
     path: PathBuf,
     id: Uuid,
@@ -126,13 +125,11 @@ struct Dir {
     cordoned: AtomicBool,
     /// Every log of the directory was loaded, so a clean stop may write the clean-shutdown file.
     loaded: AtomicBool,
-    /// Partitions that were deleted or moved away since the last checkpoints, which therefore still
-    /// name them.
+    /// Deleted or moved partitions that the checkpoints still list.
     gone: Mutex<BTreeSet<TopicPartition>>,
     /// Partition directories were renamed, and the renames are not synced.
     renames_are_unsynced: AtomicBool,
-    /// Held from the check of a new log's name until the log exists. `None` unless the file system
-    /// ignores case.
+    /// Serializes log creation on a case-insensitive file system. `None` on others.
     naming: Option<Mutex<()>>,
     /// The lock file, kept open to hold its lock.
     lock: Mutex<Option<File>>,
@@ -155,7 +152,7 @@ impl Dir {
     fn unlock(&self) {
         let lock = self.lock.lock().take();
         if self.health.is_given_up() {
-            // A call may still write here, so no other process may begin before this one has ended.
+            // A hung call may still write here, so hold the lock until the process exits.
             std::mem::forget(lock);
         }
     }
@@ -166,14 +163,13 @@ pub struct LogDirs {
     options: LogDirsOptions,
     cluster_id: String,
     previous_broker_epoch: AtomicI64,
-    /// Has a lock and a health, but no partitions.
+    /// A separate `metadata.log.dir`, which is locked and monitored but has no partitions.
     metadata_only_dir: Option<Dir>,
     dirs: Vec<Dir>,
     /// The partitions whose logs are being created, each with its directory once that is chosen.
     creating: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
     logs: RwLock<LogsByPartition>,
-    /// Loaded logs of partitions that `logs` has from another directory, until the start has
-    /// decided between them. Locked after `logs`.
+    /// Logs also found in another directory, until startup picks one. Locked after `logs`.
     duplicates: Mutex<Vec<Hosted>>,
     /// Directories of deleted partitions, each with the earliest time to remove it (monotonic, ms).
     deleted: Mutex<Vec<(u64, PathBuf)>>,
@@ -446,7 +442,7 @@ impl LogDirs {
         }
     }
 
-    /// Returns the partitions whose log start retention has moved since the last call.
+    /// Returns the partitions whose log start was advanced by retention since the last call.
     #[doc(hidden)]
     pub fn take_shortened(&self) -> BTreeSet<TopicPartition> {
         self.chores.take_shortened()
@@ -595,7 +591,7 @@ pub(crate) fn is_in_use(path: &Path) -> Result<bool, StorageError> {
 /// Locks one directory. Returns it with its cluster id and the broker epoch of its last clean stop.
 fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64), OpenError> {
     if !fs::is_dir(path) {
-        // A disk that returns errors is not one that was never formatted.
+        // Distinguish a failing disk from an unformatted directory.
         fs::size(path)?;
         return Err(OpenError::NotFormatted { path: path.to_owned() });
     }

@@ -1,8 +1,6 @@
-//! Opens files when they are needed and limits how many stay open, because a node may have more
-//! segments than file descriptors.
+//! Opens files lazily and caps the open ones, since segments may outnumber descriptors.
 //!
-//! If too many files are open, roughly the least recently used one is closed: the files opened
-//! earliest are checked first, and each one used since the last check gets a second chance.
+//! Files are closed by second-chance eviction, which approximates least recently used.
 //!
 //! Invariant: a file in use, which its user holds as `Arc<File>`, stays in its slot, so the queue
 //! lists all open files except the pinned ones. Users that hold a file for long, such as a response
@@ -36,8 +34,7 @@ fn open_files() -> &'static OpenFiles {
     &OPEN_FILES
 }
 
-/// Tests allow so few open files that every path meets closed ones. Each thread has its own, so
-/// that tests do not affect each other.
+/// In tests the limit is tiny, to exercise reopening, and per thread, to isolate tests.
 #[cfg(test)]
 fn open_files() -> &'static OpenFiles {
     thread_local! {
@@ -97,7 +94,7 @@ impl OpenFiles {
     }
 
     fn shrink(queue: &mut VecDeque<Weak<Slot>>, limit: usize) {
-        // Each slot is checked at most twice, because the second time it has no chance left.
+        // Second-chance eviction visits each slot at most twice.
         for _ in 0..2 * queue.len() {
             if queue.len() <= limit {
                 return;

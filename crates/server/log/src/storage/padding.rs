@@ -13,7 +13,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Shorter in tests, so that most tests meet padding.
+/// The padding alignment. It is small in tests, so that most of them exercise padding.
 pub(super) const PIECE_BYTES: u64 = if cfg!(test) { 512 } else { 64 << 10 };
 /// Shorter segments get no padding, because there may be thousands of them.
 const LEAST_SEGMENT_BYTES: u64 = if cfg!(test) { PIECE_BYTES } else { 16 * PIECE_BYTES };
@@ -53,7 +53,7 @@ impl Padding {
         }
     }
 
-    /// Notes that the file ends with its last batch.
+    /// Records that the padding was removed.
     pub(super) fn is_gone(&self) {
         self.file_end.store(0, Ordering::Relaxed);
     }

@@ -10,9 +10,8 @@ use super::fs;
 /// The file's name in each partition's directory.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
-/// Reads the topic id. Returns None if the file is missing or empty, or if it is cut short and the
-/// partition has no records. A power cut leaves it so if it comes after the partition was created
-/// and before the file was synced, which happens before the first record counts.
+/// Reads the topic id. Returns `None` if the file is missing or empty, or truncated in a partition
+/// without records, as a power cut before its first sync leaves it.
 pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     let path = dir.join(PARTITION_METADATA);
     let Some(content) = fs::read_if_exists(&path)?.filter(|content| content.iter().any(|&byte| byte != 0)) else { return Ok(None) };

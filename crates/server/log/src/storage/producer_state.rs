@@ -60,7 +60,6 @@ pub(super) enum BatchKind {
     Control(Option<EndTxnMarker>),
 }
 
-/// A batch that a producer has appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BatchMetadata {
     pub(super) last_sequence: i32,
@@ -81,7 +80,6 @@ impl BatchMetadata {
     }
 }
 
-/// The state of one producer id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ProducerEntry {
     producer_epoch: i16,
@@ -249,8 +247,7 @@ impl ProducerState {
         Ok(Some(deleted))
     }
 
-    /// Takes over the batches that `replayed` has read and a snapshot does not contain: a snapshot
-    /// has only the last batch of each producer.
+    /// Adds the recent batches from `replayed`, since a snapshot has only each producer's last.
     pub(super) fn remember_batches(&mut self, mut replayed: ProducerState) {
         for (id, entry) in &mut self.producers {
             if let Some(known) = replayed.producers.remove(id)
@@ -261,7 +258,7 @@ impl ProducerState {
         }
     }
 
-    /// Takes over everything that `other` knows of producers. Both logs must end at the same offset.
+    /// Copies all producer state from `other`. Both logs must end at the same offset.
     pub(super) fn continue_from(&mut self, other: &ProducerState) {
         self.producers.clone_from(&other.producers);
         self.verifications.clone_from(&other.verifications);
@@ -285,8 +282,7 @@ impl ProducerState {
         self.snapshots.last().copied()
     }
 
-    /// Returns the first offset of the oldest transaction that is open or whose marker is not below
-    /// the high watermark yet.
+    /// Returns the first offset of the oldest transaction without a replicated marker.
     pub(super) fn first_unstable_offset(&self) -> Option<i64> {
         let ongoing = self.ongoing.keys().next();
         let unreplicated = self.unreplicated.keys().next();
@@ -303,8 +299,7 @@ impl ProducerState {
         self.last_snapshot_offset = self.latest_snapshot_offset().unwrap_or(log_start_offset);
     }
 
-    /// Returns the batch with exactly this epoch and these sequence numbers, if it is among the
-    /// last five batches of its producer.
+    /// Finds a batch with the same epoch and sequence numbers among the producer's last five.
     pub(super) fn find_duplicate(&self, batch: &ProducerBatch) -> Option<BatchMetadata> {
         let entry = self.producers.get(&batch.producer_id)?;
         if entry.producer_epoch != batch.producer_epoch {
@@ -314,8 +309,7 @@ impl ProducerState {
         entry.batches.iter().find(same).copied()
     }
 
-    /// Returns the offset of a producer's oldest known batch, if this batch may be an older one of
-    /// its last five.
+    /// Returns the producer's oldest cached offset, if `batch` may duplicate an earlier batch.
     pub(super) fn forgotten_before(&self, batch: &ProducerBatch) -> Option<i64> {
         let entry = self.producers.get(&batch.producer_id).filter(|entry| entry.producer_epoch == batch.producer_epoch)?;
         let oldest = entry.batches.front().filter(|_| entry.batches.len() < BATCHES_KEPT)?;
@@ -366,8 +360,7 @@ impl ProducerState {
         next.map_or(i64::MAX, |(first_offset, _)| *first_offset).min(completed.last_offset + 1)
     }
 
-    /// Notes that a marker has ended the transaction. The transaction stays unstable until the
-    /// marker is below the high watermark.
+    /// Completes a transaction. It stays unstable until the high watermark passes its marker.
     pub(super) fn complete_txn(&mut self, completed: &CompletedTxn) {
         self.ongoing.remove(&completed.first_offset);
         let txn = Txn { producer_id: completed.producer_id, last_offset: Some(completed.last_offset) };
@@ -406,8 +399,7 @@ impl ProducerState {
         self.producers.iter().map(|(&id, entry)| (id, (entry.producer_epoch, entry.last_data_offset()))).collect_map()
     }
 
-    /// Returns the offset of each producer's oldest known batch, and how many before it the producer
-    /// may repeat too.
+    /// Returns each producer's oldest cached offset, and how many earlier batches it may retry.
     pub(super) fn oldest_batches(&self) -> BTreeMap<i64, (i64, usize)> {
         let oldest = |(&id, entry): (&i64, &ProducerEntry)| {
             let first = entry.batches.front()?;
@@ -478,8 +470,7 @@ impl ProducerState {
         Ok(())
     }
 
-    /// Returns the content of a snapshot in which these producers have transactions open from these
-    /// offsets on.
+    /// Serializes a snapshot with these open transactions, as (producer id, first offset).
     pub(super) fn into_snapshot(mut self, open: impl Iterator<Item = (i64, i64)>) -> Vec<u8> {
         for (producer_id, first_offset) in open {
             self.producers.entry(producer_id).or_insert_with(ProducerEntry::empty).current_txn_first_offset = Some(first_offset);
@@ -499,8 +490,7 @@ impl ProducerState {
         Ok(())
     }
 
-    /// Writes a snapshot at the end of the state, unless the last one is there already. Returns the
-    /// path of a new snapshot.
+    /// Writes a snapshot of the current state unless one exists. Returns a new one's path.
     pub(super) fn take_snapshot(&mut self, sync: bool) -> Result<Option<PathBuf>, StorageError> {
         if self.map_end_offset <= self.last_snapshot_offset {
             return Ok(None);

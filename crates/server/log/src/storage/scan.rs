@@ -19,7 +19,7 @@ const HEADER_CHUNK: usize = 8 * 1024;
 /// The bytes read at a time for whole batches.
 const BATCH_CHUNK: usize = 256 * 1024;
 
-/// The part of a file that is in memory.
+/// A read buffer over a range of a file.
 pub(super) struct Window<'a> {
     file: &'a File,
     path: &'a Path,
@@ -31,24 +31,23 @@ pub(super) struct Window<'a> {
     chunk: usize,
     /// The file is from [`uncached::open`].
     is_uncached: bool,
-    /// The unreadable bytes at which those that are `held` end.
+    /// The unreadable range that follows the buffered bytes.
     bad: Option<Range<u64>>,
     known_bad: Option<&'a BadBlocks>,
 }
 
 impl<'a> Window<'a> {
-    /// Returns a window on the first `end` bytes of a file. It reads `chunk` bytes at a time unless
-    /// more are wanted.
+    /// Returns a window on the first `end` bytes, which reads at least `chunk` bytes at a time.
     pub(super) fn new(file: &'a File, path: &'a Path, end: u64, chunk: usize) -> Window<'a> {
         Window { file, path, end, start: 0, buffer: Vec::new(), held: 0..0, chunk, is_uncached: false, bad: None, known_bad: None }
     }
 
-    /// Has the window avoid the blocks in `known_bad`, and add those that it finds.
+    /// Makes the window skip the blocks in `known_bad`, and record new ones there.
     pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> Window<'a> {
         Window { known_bad: Some(known_bad), ..self }
     }
 
-    /// Returns a window for reading about so many `bytes` in a row.
+    /// Returns a window sized for a sequential read of about `bytes`.
     pub(super) fn for_bytes(file: &'a File, path: &'a Path, end: u64, bytes: u64) -> Window<'a> {
         Window::new(file, path, end, usize::try_from(bytes).unwrap_or(BATCH_CHUNK).clamp(HEADER_CHUNK, BATCH_CHUNK))
     }
@@ -144,15 +143,13 @@ impl<'a> Window<'a> {
     }
 }
 
-/// A batch's header and its position.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Located {
     pub(super) header: BatchHeader,
     pub(super) position: u64,
 }
 
-/// What follows in a segment. No caller may take unreadable bytes for its end, because batches can
-/// follow them.
+/// The next item in a segment. Unreadable bytes are not its end: batches may follow.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Next {
     Batch(Located),
@@ -204,7 +201,7 @@ impl<'a> Headers<'a> {
         }
     }
 
-    /// Goes on at the position that `find` returns, which it may look for in the window.
+    /// Seeks to the position that `find` locates in the window.
     pub(super) fn go_on(&mut self, find: impl FnOnce(&mut Window<'a>, u64) -> Result<u64, StorageError>) -> Result<(), StorageError> {
         let end = self.window.end;
         self.position = find(&mut self.window, end)?;
@@ -223,13 +220,11 @@ impl<'a> WholeBatches<'a> {
         WholeBatches { window: Window::new(file, path, end, BATCH_CHUNK), position }
     }
 
-    /// Returns the position of the next batch.
     pub(super) fn position(&self) -> u64 {
         self.position
     }
 
-    /// Returns the next batch, or None at the end. If the next bytes are not a whole batch, it
-    /// returns an error, after which the caller must stop.
+    /// Returns the next batch, or `None` at the end. The caller must stop after a batch error.
     pub(super) fn next(&mut self) -> Result<Option<Result<BatchView<'_>, BatchError>>, StorageError> {
         let position = self.position;
         if position >= self.window.end {

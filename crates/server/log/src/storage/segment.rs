@@ -60,7 +60,7 @@ pub(super) use search::Found;
 use survey::KnownDamage;
 pub(super) use walk::Boundary;
 
-/// The place of a batch in a segment.
+/// The offset, byte position and size of a batch in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Position {
     pub(super) base_offset: i64,
@@ -84,21 +84,19 @@ struct Inner {
     txn_index: TxnIndex,
     /// The largest timestamp so far; None until it is first needed.
     max_timestamp: Option<TimestampOffset>,
-    /// The maximum timestamp of the first batch; None until it is first needed, and while the
-    /// segment is empty.
+    /// The first batch's maximum timestamp, loaded lazily. `None` for an empty segment.
     first_batch_timestamp: Option<i64>,
     created_ms: i64,
     bytes_since_last_index_entry: u64,
     latest: LatestBatches,
-    /// No batch reaches this offset. `i64::MAX` until loading has found it.
+    /// An exclusive upper bound of the offsets. `i64::MAX` until the loader sets it.
     end_offset: i64,
     /// See [`Segment::gap_before_last`].
     gap_before_last: Option<Box<Range<i64>>>,
 }
 
 impl Inner {
-    /// Returns the largest timestamp. If the segment has batches, the caller must have called
-    /// [`Segment::know_max_timestamp`] before.
+    /// Returns the largest timestamp. Requires [`Segment::know_max_timestamp`] unless empty.
     fn max_timestamp(&mut self) -> Result<TimestampOffset, StorageError> {
         match self.max_timestamp {
             Some(known) => Ok(known),
@@ -138,8 +136,7 @@ pub(super) struct Segment {
     inner: Mutex<Inner>,
     damage: KnownDamage,
     bad_blocks: BadBlocks,
-    /// Where the bytes begin that this process has written lately, now and after the next
-    /// [`Segment::age`].
+    /// Where the recently written bytes begin, now and after the next [`Segment::age`].
     fresh_from: [AtomicU64; 2],
 }
 
@@ -164,8 +161,7 @@ pub(super) fn segment_path(dir: &Path, base_offset: i64, suffix: &str, second: &
 }
 
 impl Segment {
-    /// Returns an empty segment, whose files are created with its first batch. No files of its name
-    /// may exist.
+    /// Returns an empty segment. Its files must not exist; the first append creates them.
     pub(super) fn begin(dir: &Path, base_offset: i64, config: &LogConfig, now_ms: i64) -> Segment {
         let path = |suffix| segment_path(dir, base_offset, suffix, "");
         Segment {
@@ -271,7 +267,7 @@ impl Segment {
         self.file.open()
     }
 
-    /// Returns a window on the first `end` bytes of the `.log` file, for reading about so many `bytes`.
+    /// Returns a window on the first `end` bytes of the file, sized to read about `bytes`.
     fn window<'a>(&'a self, file: &'a File, end: u64, bytes: u64) -> Window<'a> {
         Window::for_bytes(file, self.path(), end, bytes).with_bad_blocks(&self.bad_blocks)
     }
@@ -293,8 +289,7 @@ impl Segment {
         Ok(Records::Bytes(bytes.into()))
     }
 
-    /// Returns whether this process has written the bytes from `position` on since the last but one
-    /// call of [`Segment::age`].
+    /// Returns whether `position` was written after the second-to-last [`Segment::age`].
     pub(super) fn is_fresh(&self, position: u64) -> bool {
         position >= self.fresh_from[0].load(Ordering::Relaxed)
     }
@@ -467,7 +462,6 @@ impl Segment {
         self.inner().txn_index.collect(from, to, found)
     }
 
-    /// Returns the number of entries in the transaction index.
     pub(super) fn aborted_count(&self) -> usize {
         self.inner().txn_index.file.len()
     }
@@ -522,7 +516,6 @@ impl Segment {
         self.padding.is_there()
     }
 
-    /// Removes the padding, so the file ends with its last batch.
     fn remove_padding(&self) -> Result<(), StorageError> {
         if self.padding.is_there() {
             fs::set_len(&*self.file()?, self.path(), self.size_bytes())?;
@@ -558,8 +551,8 @@ impl Segment {
         self.inner().txn_index.take_has_new_name()
     }
 
-    /// Syncs the log file alone. The system tells only one sync of a write that the disk has lost. So
-    /// syncs take turns, and all after a failed one fail too.
+    /// Syncs only the `.log` file. The kernel reports a lost write to just one fsync, so syncs are
+    /// serialized and a failure is permanent.
     pub(super) fn flush_records(&self) -> Result<(), StorageError> {
         if !self.is_created() {
             return Ok(());
@@ -572,8 +565,7 @@ impl Segment {
         failed.as_deref().cloned().map_or(Ok(()), Err)
     }
 
-    /// Syncs the log file, then its indexes. If the disk has no space for the indexes, the log file
-    /// is synced all the same.
+    /// Syncs the `.log` file, then the indexes. The former is synced even if they do not fit.
     pub(super) fn flush(&self) -> Result<(), StorageError> {
         self.flush_records()?;
         let mut inner = self.inner();

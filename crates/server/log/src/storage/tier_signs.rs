@@ -1,11 +1,11 @@
-//! What a tiered log must know at its next start. Each sign is an empty file, which Apache Kafka ignores.
+//! Empty marker files that persist a tiered log's state. Apache Kafka ignores them.
 
 use std::path::Path;
 
 use super::errors::StorageError;
 use super::fs;
 
-/// The log may lack records which the store has, until it was compared with the store or with a leader.
+/// Marks a log that may lack uploaded records, until checked against the store or a leader.
 ///
 /// Invariant: the file is durable before the recovery point, which showed the loss, is lowered.
 pub(super) const LOST_END: &str = "lost-end";
@@ -13,7 +13,7 @@ pub(super) const LOST_END: &str = "lost-end";
 /// The log is tiered. Its topic's configs may no longer show that when the node starts again.
 pub(super) const TIERED: &str = "tiered";
 
-/// What loading has found.
+/// The marker files found in a log's directory.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Signs {
     pub(super) has_lost_end: bool,
@@ -26,7 +26,7 @@ pub(super) fn write_lost_end(dir: &Path, has_lost_end: bool) -> Result<(), Stora
     unless_full(if has_lost_end { fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir)) } else { fs::remove_file(&path) })
 }
 
-/// It needs no sync of its own, because the directory gets one before a segment leaves the disk.
+/// Does not sync, because the directory is synced before any local segment is deleted.
 pub(super) fn write_tiered(dir: &Path, is_tiered: bool) -> Result<(), StorageError> {
     let path = dir.join(TIERED);
     unless_full(if is_tiered { fs::write(&path, &[]) } else { fs::remove_file(&path) })

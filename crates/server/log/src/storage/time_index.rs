@@ -40,8 +40,7 @@ impl TimeIndex {
         TimestampOffset { timestamp: timestamp(entry), offset: self.base_offset + i64::from(relative) }
     }
 
-    /// Returns whether the index is full. One slot is reserved for the entry that is added when the
-    /// segment is rolled.
+    /// Returns whether the index is full, reserving one slot for the entry added at a roll.
     pub(super) fn is_full(&self) -> bool {
         self.file.len() + 1 >= self.max_entries
     }

@@ -1,12 +1,11 @@
-//! Tells a hole that a power cut left between two segments from a gap that compaction left.
+//! Distinguishes data lost between segments in a power cut (a hole) from a compaction gap.
 //!
 //! A power cut can lose the end of a segment, or all of it, and keep the next one. Apache Kafka
 //! cannot see that, because it begins a segment at its first batch, which may follow a gap. Here a
 //! segment begins where the one before it ends, so its name proves that end. An empty file,
 //! `<offset>.unsynced.deleted`, says from which segment on this rule holds.
 //!
-//! The suffix makes Apache Kafka and earlier releases remove the file when they open the log, so it
-//! never speaks for segments that they wrote.
+//! Apache Kafka and older releases delete `.deleted` files, so it never covers their segments.
 //!
 //! Invariant: each segment after the marked one begins where its predecessor ends.
 //! Invariant: the mark is durable before a segment that needs it is created. That takes one sync of
@@ -21,12 +20,12 @@ use super::fs;
 
 const SUFFIX: &str = ".unsynced.deleted";
 
-/// The mark of one log.
+/// The marker file that says where a log's possibly unsynced segments begin.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct UnsyncedTail {
     /// The offset in the file's name, if there is a file.
     from: Option<i64>,
-    /// A power cut leaves a mark at or below `from`.
+    /// Whether a marker at or below `from` would survive a power cut.
     is_durable: bool,
 }
 
@@ -39,7 +38,7 @@ fn offset_of(path: &Path) -> Option<i64> {
 }
 
 impl UnsyncedTail {
-    /// Returns the mark among the files of a log. Of several it takes the one that claims least.
+    /// Finds the marker among a log's files. Of several, the highest offset wins.
     pub(super) fn among(files: &[PathBuf]) -> UnsyncedTail {
         // A process that was killed may not have synced it.
         UnsyncedTail { from: files.iter().filter_map(|path| offset_of(path)).max(), is_durable: false }
@@ -79,14 +78,13 @@ impl UnsyncedTail {
         Ok(())
     }
 
-    /// Notes that the segments before `base_offset` are synced. If a power cut undoes this, the
-    /// older mark is still true.
+    /// Marks the segments before `base_offset` as synced. Losing this in a power cut is safe.
     pub(super) fn advance(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         if self.covers(base_offset) { self.move_to(dir, base_offset) } else { Ok(()) }
     }
 
     fn move_to(&mut self, dir: &Path, offset: i64) -> Result<(), StorageError> {
-        // An operator may have removed the file for its suffix.
+        // An operator may have removed the file because it ends in `.deleted`.
         match self.from.map(|from| path(dir, from)).filter(|old| fs::exists(old)) {
             Some(old) => fs::rename_unsynced(&old, &path(dir, offset))?,
             None => fs::write(&path(dir, offset), &[])?,

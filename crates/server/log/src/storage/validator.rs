@@ -36,11 +36,9 @@ use super::inflate::Content;
 use super::log::AppendOrigin;
 use super::segment::StampedBatch;
 
-/// The most invalid records that a response names. A compressed batch can hold a thousand times
-/// more records than bytes.
+/// The maximum number of record errors in a response. Compression allows 1000 records per byte.
 pub(crate) const MAX_RECORD_ERRORS: usize = 10_000;
-/// The limit in bytes to which any batch may decompress, which takes a few tenths of a second of
-/// CPU.
+/// The decompressed size that any batch may have. It costs a few tenths of a second of CPU.
 const INFLATED_BATCH_BYTES: u64 = 256 << 20;
 /// If `max.message.bytes` is large, a batch may decompress to this many times as much.
 const INFLATED_BATCH_RATIO: u64 = 64;
@@ -52,7 +50,7 @@ pub(super) struct Validated<'a> {
     pub(super) log_append_time_ms: i64,
 }
 
-/// The settings and circumstances of an append by a leader.
+/// Validates the batches of one append on the leader.
 pub(super) struct Validator<'a> {
     pub(super) topic_partition: &'a TopicPartition,
     pub(super) config: &'a LogConfig,
@@ -143,8 +141,7 @@ impl Validator<'_> {
         if header.is_control() && source == Compression::None { None } else { self.config.compression_type.recompress(source) }
     }
 
-    /// Returns whether a trusted client's compressed batch can be accepted by its header, without
-    /// being decompressed.
+    /// Returns whether a trusted client's batch can be accepted without decompression.
     pub(super) fn can_trust(&self, header: &BatchHeader) -> bool {
         let Ok(source) = header.compression() else { return false };
         source != Compression::None
@@ -170,8 +167,7 @@ impl Validator<'_> {
         !config.cleanup_policy.compact && times_are_fine && header.timestamp_type() == TimestampType::CreateTime
     }
 
-    /// Returns whether a record's time (ms) is missing, or within `message.timestamp.before.max.ms`
-    /// and `message.timestamp.after.max.ms` of now.
+    /// Returns whether a timestamp is absent or within `message.timestamp.*.max.ms` of now.
     fn time_is_in_bounds(&self, timestamp: i64) -> bool {
         timestamp == NO_TIMESTAMP || self.is_near_now(timestamp)
     }
@@ -199,7 +195,7 @@ impl Validator<'_> {
         // Renumbering would compress the batch again, at a cost that the client chooses.
         let keeps_offsets = source != Compression::None && target.is_none();
         let survey = match self.content {
-            // A survey does not have the sizes of single records.
+            // The fast path's summary lacks the sizes of individual records.
             Content::Inflated { size_bytes, .. }
                 if self.max_decompressed_message_bytes.is_some_and(|max| size_bytes > max.get() as usize) =>
             {

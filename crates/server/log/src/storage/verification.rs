@@ -31,8 +31,7 @@ pub(super) struct Verification {
     pub(super) supports_epoch_bump: bool,
 }
 
-/// The verifications of one log, by producer id. They are not durable and begin again after a
-/// restart.
+/// The transaction verifications of one log, by producer id. They are not persisted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Verifications {
     by_producer: HashMap<i64, Verification>,

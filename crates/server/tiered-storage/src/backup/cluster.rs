@@ -21,10 +21,10 @@ use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
 /// Names and values of broker configs. The value of one that is absent is unknown.
 pub type Configs = Vec<(String, String)>;
 
-/// Stands for the restore among the brokers that have stored positions.
+/// The broker id under which a restore stores positions.
 pub(super) const NO_BROKER: i32 = -1;
 
-/// Returns whether a topic only describes the bucket, so that a restored cluster makes it again.
+/// Returns whether a topic is tiering metadata, which a restored cluster recreates.
 pub fn is_bookkeeping(topic: &str) -> bool {
     [METADATA_TOPIC, OWNER_TOPIC].contains(&topic)
 }
@@ -56,7 +56,7 @@ pub struct DeletedTopic {
 stored!(DeletedTopic: name, id, deleted_ms, kept_until_ms, configs, partitions, replication_factor, leader_epoch);
 
 impl Metadata {
-    /// Takes all of `image` that `store` may hold.
+    /// Builds a backup of `image`, without secrets unless `store` is encrypted.
     pub fn of(store: &Store, image: &MetadataImage, is_secret: fn(&ConfigRecord) -> bool, time_ms: i64) -> Result<Metadata> {
         let (mut records, mut withheld) = (Vec::new(), BTreeSet::new());
         for record in snapshot::records(image) {
@@ -179,12 +179,12 @@ fn stop_name(cluster_id: &str, broker: impl std::fmt::Display) -> String {
     format!("clusters/{cluster_id}/stopped/{broker}")
 }
 
-/// Says that a broker has written nothing after its positions of this time, and has stored the metadata.
+/// Records a clean stop: the broker wrote nothing after these positions, and saved the metadata.
 pub async fn note_stop(store: &Store, cluster_id: &str, broker_id: i32, positions_ms: i64) -> Result<()> {
     store.put(&stop_name(cluster_id, broker_id), &positions_ms).await
 }
 
-/// Takes [`note_stop`] back. The broker's next positions do that too.
+/// Removes the record of [`note_stop`]. The broker's next positions also invalidate it.
 pub async fn forget_stop(store: &Store, cluster_id: &str, broker_id: i32) -> Result<()> {
     store.delete(&[stop_name(cluster_id, broker_id)]).await
 }
@@ -206,7 +206,7 @@ stored!(Position: topic_id, partition, leader_epoch, log_start_offset, high_wate
 pub struct Positions {
     pub(super) time_ms: i64,
     pub(super) present: Vec<Position>,
-    /// Those that it has lost, and when. The restore of a deleted topic needs them.
+    /// Removed replicas with their removal times, needed to restore a deleted topic.
     pub(super) gone: Vec<(i64, Position)>,
     /// The retention settings in its properties. Earlier releases have stored none.
     pub(super) configs: Configs,
@@ -232,7 +232,7 @@ impl Positions {
     }
 }
 
-/// All that a cluster has backed up, but for its logs.
+/// A cluster's backup, without its logs.
 pub struct Backup {
     pub cluster_id: String,
     pub metadata: Metadata,
@@ -240,7 +240,7 @@ pub struct Backup {
     pub(super) positions: BTreeMap<(Uuid, i32), (i64, Position)>,
     /// By broker: the retention settings in its properties.
     pub(super) configs: BTreeMap<i32, Configs>,
-    /// Whether all brokers have stopped cleanly, so that the positions of existing topics are the last.
+    /// Whether all brokers stopped cleanly, so that existing topics' positions are final.
     pub(super) is_final: bool,
     pub warnings: Vec<String>,
 }
@@ -277,7 +277,7 @@ impl Backup {
         Ok(backup)
     }
 
-    /// The replica that has come furthest says where a partition ends, and any can raise its start.
+    /// Merges a broker's positions: the furthest replica sets the end, and any raises the start.
     fn merge(&mut self, positions: Positions) {
         let rank = |(time_ms, position): (i64, Position)| (position.leader_epoch, position.high_watermark, time_ms);
         let time_ms = positions.time_ms;

@@ -21,7 +21,7 @@ fn checksum(name: &str, content: &[u8]) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(name.as_bytes()), content).to_be_bytes()
 }
 
-/// The frame lies outside the encryption, so that damage differs from a wrong key.
+/// Frames an object outside the encryption, to distinguish corruption from a wrong key.
 pub(super) fn frame(name: &str, is_sealed: bool, body: &[u8]) -> Bytes {
     let mut bytes = [MAGIC, &[VERSION, u8::from(is_sealed)], body, &[0; 4]].concat();
     let (content, crc) = bytes.split_at_mut(MAGIC.len() + 2 + body.len());

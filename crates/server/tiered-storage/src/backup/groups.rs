@@ -1,5 +1,5 @@
-//! Makes the logs of groups fit the restored partitions. Members are dropped, because they must join
-//! again anyway, and no offset stays beyond its partition's end.
+//! Adjusts group state to the restored partitions. Members are dropped, because they must rejoin
+//! anyway, and offsets are clamped to the partition's end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +46,7 @@ fn joined(number: i16, rest: &[u8]) -> Bytes {
     [&number.to_be_bytes()[..], rest].concat().into()
 }
 
-/// A record that still counts.
+/// A coordinator record that no later one has replaced.
 pub(super) struct Entry {
     kind: i16,
     key: Bytes,
@@ -101,8 +101,7 @@ async fn read_one(store: &Store, log: &RestoredPartition, until_ms: i64, tombsto
     Ok(by_key.into_values().flatten().collect())
 }
 
-/// Cuts the state of a share partition at the end of its log. Snapshots and updates have the same
-/// fields for it, but no common type.
+/// Truncates share state at the log end. A macro, as snapshots and updates share no type.
 macro_rules! cut_state {
     ($state:ident, $partition:ident) => {{
         let (start, end) = ($partition.fit($state.start_offset), $partition.end_offset);

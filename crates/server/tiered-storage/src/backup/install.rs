@@ -28,7 +28,7 @@ use super::store::{Result, Store, failed, side_by_side};
 /// The file that marks a directory while it is being restored. It holds the new cluster's id.
 pub const UNFINISHED: &str = "restore-unfinished";
 
-/// A node's part in the quorum.
+/// A restored node's role in the metadata quorum.
 pub enum Quorum {
     /// It fetches the metadata from the voters.
     Observer,
@@ -106,8 +106,7 @@ impl Node {
 
 /// Writes the directories of nodes, which the caller has claimed. `users` are added to the metadata.
 ///
-/// A copy has not taken the bucket, so it may find later backups than it has planned. It notes them in
-/// `plan`.
+/// A read-only copy does not own the bucket, so it may find newer backups, and updates `plan`.
 pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[VersionedRecord], is_copy: bool) -> Result<()> {
     let mut brokers = Vec::new();
     for node in nodes {
@@ -129,7 +128,7 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[Ve
     let mut partitions: Vec<_> = plan.partitions.iter_mut().collect();
     // The backups of deleted topics go after their grace time.
     partitions.retain(|it| present.as_ref().is_none_or(|present| present.topics.topic_by_id(it.topic_id).is_some()));
-    // A later backup cannot stand in for these, so they are read before there can be one.
+    // Read source offsets first, because a newer backup of them would be unusable.
     partitions.shared_sort_by_key(|it| !it.has_source_offsets);
     for partition in partitions {
         let Some(placed) = image.topics.partition(&partition.topic, partition.partition) else { continue };
@@ -143,7 +142,7 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[Ve
     brokers.iter().try_for_each(|(node, dirs)| node.close(dirs))
 }
 
-/// Follows the cluster's id in [`UNFINISHED`] once nothing is left but to remove these files.
+/// Appended to the cluster id in [`UNFINISHED`] when only the markers remain to be removed.
 const WHOLE: &str = " whole";
 
 /// What a restore finds in its directories.
@@ -152,11 +151,11 @@ pub enum Found {
     Nothing,
     /// A restore as this cluster was interrupted.
     Unfinished(String),
-    /// It was interrupted while it removed its marks.
+    /// The restore was complete, but interrupted while removing its marker files.
     Whole(String),
 }
 
-/// Returns the entries of a directory but for the mark and for what a new file system has.
+/// Lists a directory, except the marker file and the entries of a new file system.
 fn content(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut entries = if fs::exists(dir) { fs::list(dir).map_err(failed)? } else { Vec::new() };
     entries.retain(|entry| !entry.ends_with("lost+found") && !entry.ends_with(UNFINISHED));
@@ -191,7 +190,7 @@ pub fn inspect(dirs: &[&PathBuf]) -> Result<Found> {
     }
 }
 
-/// The marks in the directories of a restore. Each is locked, so that a second restore stays out.
+/// The marker files of a restore's directories, locked to exclude a second restore.
 pub struct Claim(Vec<(PathBuf, File)>);
 
 impl Claim {
@@ -232,7 +231,7 @@ impl Claim {
     }
 }
 
-/// Lets nodes start on directories that are whole.
+/// Removes the marker files from fully restored directories, so that nodes can start.
 pub fn remove_marks(dirs: &[&PathBuf]) -> Result<()> {
     dirs.iter().try_for_each(|dir| fs::remove_file(&dir.join(UNFINISHED)).and_then(|()| fs::sync_dir(dir))).map_err(failed)
 }

@@ -22,12 +22,12 @@ use super::store::{BackupError, Result, Store, blocking, failed, last_number, ne
 
 const READ_BYTES: usize = 1 << 20;
 const PIECE_BYTES: usize = 4 << 20;
-/// Fewer bytes than this stay in the index, so that a slow topic does not leave a piece each round.
+/// A tail below this size is stored in the index, to avoid a tiny object per round.
 const TAIL_BYTES: usize = 64 << 10;
 /// An index forgets a producer that has been silent for this long while others wrote.
 const PRODUCER_MS: i64 = 24 * 3_600_000;
 
-/// The last that a partition has seen of a transactional producer.
+/// The latest state of a transactional producer in a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Producer {
     pub(super) id: i64,
@@ -59,7 +59,7 @@ pub(super) struct Index {
 stored!(Index: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, max_timestamp, size_bytes, producers, pieces, tail);
 
 impl Index {
-    /// Returns an index that has all its batches in itself.
+    /// Returns an index that stores all its batches inline.
     pub(super) fn holding(batches: &[Bytes]) -> Result<Index> {
         let mut growing = Growing::from(Index::default());
         for batch in batches {
@@ -113,7 +113,7 @@ impl Index {
             for batch in Batches::new(&part) {
                 let batch = batch.and_then(|batch| batch.verify_crc().map(|()| batch)).map_err(|error| store.damaged(name, error))?;
                 if next_offset.replace(batch.header().next_offset()) > Some(batch.header().base_offset) {
-                    return Err(store.damaged(name, "its offsets go back"));
+                    return Err(store.damaged(name, "its offsets decrease"));
                 }
             }
         }
@@ -148,8 +148,7 @@ impl Index {
         Ok(())
     }
 
-    /// Returns whether the log has begun again without any of these records, as after the loss of its
-    /// only disk.
+    /// Returns whether the log restarted without these records, e.g. after losing its disk.
     fn is_last_copy(&self, log: &Log) -> bool {
         let shares_nothing = log.end_offset_for_epoch(self.last_epoch).is_some_and(|(_, end)| end <= self.log_start_offset);
         shares_nothing && self.size_bytes > 0 && self.log_start_offset < self.end_offset
@@ -163,7 +162,6 @@ impl Index {
     }
 }
 
-/// An index to which batches are being added.
 struct Growing {
     index: Index,
     tail: Vec<u8>,
@@ -195,7 +193,7 @@ impl Growing {
             let (id, epoch, last_timestamp) = (header.producer_id, header.producer_epoch, header.max_timestamp);
             let known = self.producers.get(&id).and_then(|producer| producer.open_since);
             let open_since = match header.is_control() {
-                // A log takes a marker that compaction has emptied for no marker.
+                // A log does not recognize a marker that compaction has emptied.
                 true => known.filter(|_| header.record_count == 0),
                 false => known.or(Some(header.base_offset)),
             };
@@ -286,7 +284,7 @@ pub async fn back_up(
     }
     let indexes = indexes_among(&names);
     let (previous_name, previous) = store.newest::<Index>(&indexes).await?.sound.unwrap_or_default();
-    // The coordinators' new records make their old ones worthless.
+    // Internal topics are exempt, because new coordinator records supersede the old ones.
     if previous.is_last_copy(log) && !topic_name::is_internal(&log.topic_partition().topic) {
         return Err(failed(format!(
             "its log has begun again, and only the backup has the earlier records; save them with 'ottla restore --from URL --data DIR \

@@ -1,4 +1,4 @@
-//! What a cluster keeps in its bucket beside the tiered segments, and how a restore uses both.
+//! Cluster backups in the tiered storage bucket, and restores from them and the segments.
 //!
 //! | Below `ottla/backup/` | Holds | Written by |
 //! |---|---|---|

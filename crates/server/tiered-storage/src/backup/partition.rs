@@ -1,4 +1,4 @@
-//! Finds out what the bucket has of one partition, and so where its restored log starts and ends.
+//! Determines a restored partition's start and end from the bucket's content.
 
 use std::ops::Range;
 
@@ -16,18 +16,18 @@ use super::logs::{Index, Producer};
 use super::store::{Result, Store, current, failed, side_by_side};
 use crate::{History, IndexType, ListedSegment, LogStarts, RemoteError, SegmentMetadata};
 
-/// More elections than the old cluster can have held since its last backup.
+/// The leader epoch bump of a restore. It exceeds any elections since the last backup.
 const EPOCH_STEP: i32 = 1_000_000;
 /// The leader epochs with which a restored partition may begin.
 pub(super) const EPOCHS: Range<i32> = 0..i32::MAX - EPOCH_STEP;
 const READERS_WAIT: &str = "readers wait there until they are moved past them";
 
-/// How much of the bucket a survey reads.
+/// How much of the bucket is read to plan a restore.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Reading {
     /// Each piece of a backup, and the manifest and the sizes of each segment.
     All,
-    /// No piece, and only the last few manifests, unless they leave a doubt about the end.
+    /// Only the last few manifests, unless they leave the end offset uncertain.
     Least,
 }
 
@@ -36,7 +36,7 @@ pub struct RestoredPartition {
     pub topic: String,
     pub topic_id: Uuid,
     pub partition: i32,
-    /// Above all that the old cluster has used.
+    /// Higher than any epoch of the old cluster.
     pub leader_epoch: i32,
     pub log_start_offset: i64,
     /// The offset after the last restored record. Markers of open transactions may follow.
@@ -53,7 +53,7 @@ pub struct RestoredPartition {
     pub(super) index: Option<Index>,
     /// Whether the topic is neither tiered nor compacted.
     pub is_only_local: bool,
-    /// Whether it has the offsets of source connectors, which were judged by this very index.
+    /// Whether it has source connector offsets, whose corrections depend on this exact index.
     pub(super) has_source_offsets: bool,
     /// The records that the restore adds, each as its timestamp, key and value.
     pub(super) corrections: Vec<(i64, (Bytes, Bytes))>,
@@ -64,7 +64,7 @@ stored!(
     tiered, index, is_only_local, warnings; 0 => is_loss_exact, 1 => has_source_offsets, 2 => corrections
 );
 
-/// A partition as the metadata has it.
+/// A partition to restore, as described by the metadata.
 pub(super) struct Wanted {
     pub(super) name: TopicPartition,
     pub(super) topic_id: Uuid,
@@ -147,12 +147,12 @@ impl RestoredPartition {
         }
     }
 
-    /// Returns where a group goes on that had come to `offset`.
+    /// Maps a group's committed offset to the restored log.
     pub(super) fn fit(&self, offset: i64) -> i64 {
         if offset >= 0 && self.log_start_offset == self.end_offset { self.end_offset } else { offset.min(self.end_offset) }
     }
 
-    /// Returns this partition with the backup that a running cluster has put in the place of its own.
+    /// Returns this partition with the newer backup that a running cluster has written.
     pub(super) async fn renewed(&self, store: &Store) -> Result<Option<RestoredPartition>> {
         let load = || async move { Index::load(store, self.topic_id, self.partition, &mut Vec::new()).await };
         let Some(index) = current(load).await? else { return Ok(None) };
@@ -248,7 +248,7 @@ impl RestoredPartition {
         let history = history.ok_or_else(unreadable)?;
         let last = history.segments.last().ok_or_else(unreadable)?;
         if starts.have_replaced(last) {
-            // What lies before that start is deleted, and what follows it is of a lost history.
+            // Earlier records are deleted, and later ones belong to a diverged history.
             self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
             return Ok(());
         }
@@ -299,7 +299,7 @@ fn last_few(listed: &[ListedSegment]) -> Vec<ListedSegment> {
     (0..listed.len()).filter(|at| *at >= from || by_time[from..].contains(at)).map(|at| listed[at].clone()).collect()
 }
 
-/// Returns whether nothing suggests that a later leader has gone on from a lower offset.
+/// Returns whether there is no sign that a later leader resumed from a lower offset.
 fn is_undisputed(history: &History, listed: &[ListedSegment], position: Position) -> bool {
     let is_last = history.segments.last().map(|last| last.id) == listed.last().map(|last| last.id);
     is_last && (position.leader_epoch <= last_epoch(history) || position.high_watermark >= history.end_offset())

@@ -42,7 +42,7 @@ use crate::marker;
 pub(super) const SNAPSHOT: SnapshotId = SnapshotId { end_offset: 2, epoch: 1 };
 /// The epoch in which all brokers count as stopped.
 pub(super) const BROKER_EPOCH: i64 = 1;
-/// More producer ids than the old cluster can have given out since its last backup.
+/// The producer id bump of a restore. It exceeds any allocations since the last backup.
 const PRODUCER_ID_STEP: i64 = 1 << 40;
 const PLAINTEXT: i16 = 0;
 const WAS_SECURED: &str = "the old cluster had TLS or logins; without --secure or the old properties, the new one lets everybody in";
@@ -51,21 +51,21 @@ const WAS_SECURED: &str = "the old cluster had TLS or logins; without --secure o
 pub struct Plan {
     pub cluster_id: String,
     pub old_cluster_id: String,
-    /// The cluster from which the bucket is taken.
+    /// The cluster that owned the bucket before the restore.
     pub old_owner: Option<String>,
     pub brokers: Vec<i32>,
     pub keeps_expired: bool,
     /// Its time is that of the old cluster's last backup.
     pub metadata: Metadata,
     pub partitions: Vec<RestoredPartition>,
-    /// Each with the partitions in which its offset has moved.
+    /// The groups, each with the partitions whose committed offset was adjusted.
     pub groups: Vec<(String, Vec<String>)>,
     pub torn: Vec<Torn>,
     pub warnings: Vec<String>,
     pub(super) positions: Positions,
     /// Whether the old cluster's last backup is that of a clean stop of all its brokers.
     pub has_stopped: bool,
-    /// They do not come back.
+    /// Topics in the bucket that the metadata lacks. They are not restored.
     pub unknown_topics: Vec<UnknownTopic>,
     pub added_topics: Vec<AddedTopic>,
     pub connectors: Vec<Connector>,
@@ -77,13 +77,13 @@ stored!(
     0 => has_stopped, 1 => unknown_topics, 2 => added_topics, 3 => connectors, 4 => retention
 );
 
-/// What the user has asked for.
+/// The user's options for a restore.
 pub struct Request {
     /// The id of the new cluster.
     pub cluster_id: String,
     /// `None` for the cluster that owns the bucket.
     pub of_cluster: Option<String>,
-    /// `None` for those of the old cluster.
+    /// The new cluster's brokers, or `None` to keep those of the old cluster.
     pub brokers: Option<BTreeSet<i32>>,
     pub reading: Reading,
     /// Whether the topics with restored records get `retention.ms=-1`.
@@ -98,7 +98,7 @@ fn name(cluster_id: &str) -> String {
     format!("clusters/{cluster_id}/plan")
 }
 
-/// It sorts after [`name`], so it is the newer version.
+/// Returns the final plan's object name, which sorts after [`name`] and so supersedes it.
 fn settled_name(cluster_id: &str) -> String {
     format!("{}-settled", name(cluster_id))
 }
@@ -135,12 +135,12 @@ impl Plan {
         store.newest(&store.list(&name(cluster_id)).await?).await?.or_fail(&mut Vec::new())
     }
 
-    /// Returns whether the old cluster had a listener with TLS or a login.
+    /// Returns whether the old cluster had a listener with TLS or authentication.
     pub fn was_secured(&self) -> bool {
         self.warnings.iter().any(|warning| warning == WAS_SECURED)
     }
 
-    /// Reads the bucket and changes nothing.
+    /// Plans a restore without modifying the bucket.
     pub async fn make(store: &Store, request: &Request) -> Result<Plan> {
         current(|| Plan::read(store, request)).await
     }
@@ -253,7 +253,7 @@ impl Plan {
         Ok(records)
     }
 
-    /// Stores the plan, and returns the one that counts, which another node may have stored first.
+    /// Stores the plan unless another node already has. Returns the stored plan.
     pub async fn save(self, store: &Store) -> Result<Plan> {
         if let Some(first) = Plan::load(store, &self.cluster_id).await? {
             return Ok(first);
@@ -273,7 +273,7 @@ impl Plan {
         side_by_side(8, self.partitions.iter().map(|partition| partition.check(store).boxed()).collect()).await.map(drop)
     }
 
-    /// Fails if the plan would take this node back behind what it has done since.
+    /// Fails if applying the plan would roll back what this node has done since.
     pub async fn check_is_current(&self, store: &Store, node_id: i32) -> Result<()> {
         let id = &self.cluster_id;
         let is_late_broker = self.brokers.contains(&node_id) && store.list(&cluster::positions_folder(id, node_id)).await?.is_empty();
@@ -381,7 +381,7 @@ async fn old_cluster(store: &Store, request: &Request, owner: Option<&String>) -
     Ok(old.clone())
 }
 
-/// Returns whether a cluster has come from a restore. No other one has used so many producer ids.
+/// Returns whether a cluster was restored, judging by its very high producer ids.
 pub fn is_restored(image: &MetadataImage) -> bool {
     image.producer_ids.next_producer_id >= Some(PRODUCER_ID_STEP)
 }

@@ -15,12 +15,12 @@ use crate::OpenTxn;
 
 const CORRECTIONS_IN_BATCH: usize = 100;
 
-/// The cluster that goes on replacing backups while they are read.
+/// The running cluster that may replace backups while a restore reads them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Running {
-    /// The restore makes a copy of it.
+    /// The old cluster, which the restore copies.
     OldCluster,
-    /// The restore adds a late broker to it. A later backup is then the beginning of the leader's log.
+    /// The new cluster, which gets a late broker. A newer backup is a prefix of the leader's log.
     NewCluster,
 }
 
@@ -118,7 +118,7 @@ fn commit(log: &Log, partition: &RestoredPartition) -> Result<()> {
     log.maybe_increment_log_start_offset(partition.log_start_offset).map(drop).map_err(failed)
 }
 
-/// Ends the open transactions, of which no coordinator knows, adds the corrections, and commits the log.
+/// Ends the orphaned open transactions, appends the corrections, and commits the log.
 fn end(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Result<()> {
     commit(log, partition)?;
     let active = log.active_producers();

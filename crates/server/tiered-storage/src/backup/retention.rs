@@ -32,7 +32,7 @@ enum Kind {
     Limit,
     /// A limit that removes only records which the bucket has.
     LocalLimit,
-    /// A list of ways to delete.
+    /// A list of cleanup policies.
     Policy,
     /// One of two values.
     Choice,
@@ -92,7 +92,7 @@ impl Setting {
         config::broker().get(self.name).is_some_and(|definition| definition.update_mode != UpdateMode::ReadOnly)
     }
 
-    /// Returns a value that keeps all that either keeps, and `first` if that one does.
+    /// Returns a value that retains at least as much as both, preferring `first`.
     fn merge(self, first: &str, second: &str) -> String {
         let limit = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
         match self.kind {
@@ -139,7 +139,6 @@ impl Retention {
     }
 }
 
-/// The result of [`restore`].
 pub(super) struct Restored {
     pub(super) retention: Retention,
     /// The dynamic configs to add to the metadata.
@@ -147,7 +146,7 @@ pub(super) struct Restored {
     pub(super) warnings: Vec<String>,
 }
 
-/// Decides how the brokers `new_brokers` come to keep what those of `image` have kept.
+/// Computes the configs with which `new_brokers` retain all that the old brokers did.
 pub(super) fn restore(
     backup: &Backup,
     image: &MetadataImage,

@@ -1,10 +1,10 @@
 //! Keeps source connectors from skipping what their output has lost. Their offsets are in a compacted
 //! topic, whose backup is usually newer than the last upload of the topics that they write.
 //!
-//! A worker stores an offset only after the records before it are acknowledged. So an offset is safe if
-//! it is older than the time up to which the connector's topics are complete, and the restore repeats the
-//! last such offset. If compaction has removed it, a text takes the offset's place, on which the
-//! connector fails until the user has chosen one.
+//! A worker stores an offset only after the records before it are acknowledged. So an offset is
+//! safe if it is older than the time up to which the connector's topics are complete, and the
+//! restore repeats the last such offset. If compaction has removed it, a placeholder string takes
+//! the offset's place, on which the connector fails until the user has chosen one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use super::unknown::UnknownTopic;
 
 /// How far the clocks of workers and brokers may differ.
 const SKEW_MS: i64 = 5000;
-/// The old offset follows it.
+/// The prefix of the placeholder that replaces an unsafe source offset.
 const HELD: &str = "ottla restore has held this offset back, because records from before it may be lost: ";
 
 /// A source connector whose offsets were ahead of its output, or may have been.
@@ -33,7 +33,7 @@ pub struct Connector {
 }
 stored!(Connector: name, offsets_topic, topics, offsets);
 
-/// All three are JSON.
+/// A source partition with its last and restored offsets, all as JSON.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SourceOffset {
     pub partition: String,
@@ -56,7 +56,7 @@ fn has_only(partition: &Value, fields: &[&str]) -> bool {
     partition.as_object().is_some_and(|all| all.len() == fields.len() && fields.iter().all(|field| all.contains_key(*field)))
 }
 
-/// Returns the offset in a text that an earlier restore has put in its place.
+/// Extracts the original offset from an earlier restore's placeholder.
 fn held_in(value: &[u8]) -> Option<String> {
     serde_json::from_slice::<String>(value).ok()?.strip_prefix(HELD).map(str::to_owned)
 }
@@ -111,7 +111,7 @@ impl Outputs {
         let until_ms = |topic: &String| match self.complete_until_ms.get(topic) {
             Some(all) => only.and_then(|index| all.get(index)).or_else(|| all.iter().min()).copied().unwrap_or(0),
             None if self.lacks_a_name => 0,
-            // It was deleted, or is in another cluster.
+            // The topic was deleted, or is in another cluster.
             None => i64::MAX,
         };
         topics.into_iter().map(|topic| (topic.as_str(), until_ms(topic).min(listed_ms))).collect()

@@ -12,7 +12,7 @@ use super::format::{self, Stored, Unreadable};
 use crate::{RemoteError, RemoteStorage};
 
 const MAX_OBJECT_BYTES: u64 = 2 << 30;
-/// So often a reader begins again because a running cluster has replaced an object.
+/// The maximum number of retries after a running cluster has replaced an object.
 pub(super) const MAX_REPLACEMENTS: usize = 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +61,7 @@ pub(super) async fn current<T, F: Future<Output = Result<T>>>(mut read: impl FnM
     }
 }
 
-/// Runs `width` parts at a time, and returns their results in their order.
+/// Runs up to `width` futures concurrently, and returns their results in order.
 pub(super) async fn side_by_side<T>(width: usize, parts: Vec<BoxFuture<'_, Result<T>>>) -> Result<Vec<T>> {
     let (mut parts, mut running, mut results) = (parts.into_iter(), FuturesOrdered::new(), Vec::new());
     loop {
@@ -80,7 +80,7 @@ pub(super) struct Newest<T> {
 }
 
 impl<T> Newest<T> {
-    /// Returns the value for a restore, which must not take a damaged backup for a missing one.
+    /// Returns the value, but fails if all versions are corrupt instead of treating it as missing.
     pub(super) fn or_fail(self, warnings: &mut Vec<String>) -> Result<Option<T>> {
         if let (None, Some(damage)) = (&self.sound, self.damage.first()) {
             return Err(failed(format!("{damage}, and no older version is sound; put it back, or remove it to go on without it")));

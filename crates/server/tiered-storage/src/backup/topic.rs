@@ -21,8 +21,7 @@ use super::{groups, plan, unknown};
 /// The tagged field of AlterReplicaLogDirs that carries [`Prepare`] and [`Progress`].
 const TAG: u32 = 10_010;
 
-/// A group's offset that was deleted so shortly before the backup noticed the topic's end counts as
-/// deleted with the topic.
+/// Offsets deleted within this time before a topic's deletion count as deleted with it.
 const NOTICE_MS: i64 = 5 * 60_000;
 
 /// What the bucket has of a deleted topic.
@@ -95,7 +94,7 @@ impl TopicPlan {
 pub struct Prepare {
     pub topic_id: Uuid,
     pub leader_epoch: i32,
-    /// Each with the end that the user was told.
+    /// The partitions, each with the end offset that was shown to the user.
     pub partitions: Vec<(i32, i64)>,
 }
 stored!(Prepare: topic_id, leader_epoch, partitions);
@@ -144,7 +143,7 @@ impl Progress {
 pub struct Commit {
     pub topic_id: Uuid,
     pub leader_epoch: i32,
-    /// The epochs in which the brokers have built the logs. A restart sets such logs aside.
+    /// The broker epochs in which the logs were built. A restart marks such logs as stray.
     pub broker_epochs: BTreeMap<i32, i64>,
 }
 

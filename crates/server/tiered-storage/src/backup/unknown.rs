@@ -19,11 +19,11 @@ use super::format::stored;
 use super::store::{Result, Store, failed};
 use super::{logs, partition};
 
-/// A folder with a higher number is not a broker's work.
+/// A folder with a higher partition number cannot have been written by a broker.
 const MAX_PARTITIONS: i32 = 1_000_000;
-/// An added topic gets so many replicas, if there are so many brokers.
+/// The replication factor of an added topic, capped at the number of brokers.
 const REPLICAS: usize = 3;
-/// Nothing expires before the user has set the real configs.
+/// The configs of an added tiered topic. Nothing expires until the user changes them.
 const TIERED: [(&str, &str); 4] =
     [("remote.storage.enable", "true"), ("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 const COMPACTED: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("cleanup.policy", "compact")];
@@ -32,9 +32,9 @@ const COMPACTED: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("clea
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UnknownTopic {
     pub id: Uuid,
-    /// Only the keys of segments have it.
+    /// The name is known only from the object keys of segments.
     pub name: Option<String>,
-    /// It may have had more.
+    /// A lower bound of the partition count.
     pub partitions: i32,
     has_segments: bool,
     has_backup: bool,
@@ -100,7 +100,7 @@ pub(super) async fn traces(
 async fn internal_topics_of_others(store: &Store, cluster_id: &str) -> Result<BTreeSet<Uuid>> {
     let mut ids = BTreeSet::new();
     for other in cluster::cluster_ids(store).await?.iter().filter(|other| *other != cluster_id) {
-        // Its key may be retired. Then its topics are merely named too.
+        // The backup's key may be retired. Its topics are then just reported as unknown.
         if let Ok(image) = Backup::load(store, other).await.and_then(|backup| backup.metadata.image()) {
             ids.extend(image.topics.iter().filter(|topic| topic_name::is_internal(&topic.name)).map(|topic| topic.id));
         }

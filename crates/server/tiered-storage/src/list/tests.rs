@@ -134,7 +134,7 @@ fn late_records_do_not_bring_a_segment_back() {
 }
 
 proptest! {
-    /// Two histories part at `fork`, and both have uploaded segments with any borders.
+    /// Two histories diverge at `fork`, and both have segments with arbitrary boundaries.
     #[test]
     fn decisions_agree_with_a_look_at_each_offset(
         uploads in prop::collection::vec((0..50_i64, 1..12_i64, any::<bool>(), 1..4_usize), 0..40),

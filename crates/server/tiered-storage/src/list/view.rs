@@ -10,7 +10,7 @@ use crate::records::Event;
 use crate::records::SegmentState::{self, CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
 use crate::segment::SegmentMetadata;
 
-/// A list beside the history of a replica.
+/// A partition's remote segments, interpreted against one replica's epochs and offsets.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     pub list: &'a SegmentList,
@@ -19,7 +19,7 @@ pub struct View<'a> {
     pub log_start_offset: i64,
     pub local_log_start_offset: i64,
     pub log_end_offset: i64,
-    /// Finished segments that do not count, because the store lacks them.
+    /// Finished segments to ignore, because they are missing from the store.
     pub without: &'a [Uuid],
 }
 
@@ -168,7 +168,7 @@ impl<'a> View<'a> {
         self.shared(entry).is_some_and(|offsets| holes.iter().any(|hole| overlap(hole, &offsets)))
     }
 
-    /// Returns the records that list those segments of the store which fill a hole.
+    /// Returns the events that register the stored segments which fill a hole.
     pub fn mending(self, stored: &[SegmentMetadata]) -> Vec<Event> {
         let (holes, mut events) = (self.holes(), Vec::new());
         for segment in stored.iter().filter(|it| Entry::new(it, CopyFinished).is_some_and(|entry| self.fills(&entry, &holes))) {
@@ -182,7 +182,7 @@ impl<'a> View<'a> {
         let mut mended = self.list.clone();
         events.iter().for_each(|event| mended.apply(event));
         if !(View { list: &mended, ..self }).holes().is_empty() {
-            // A deletion has got too far to be undone, and its remains would hide the log start.
+            // A deletion is too far along to undo, and its remains would hide the log start.
             events.retain(|event| self.list.state(event.segment.id) != Some(DeleteStarted));
         }
         events
@@ -201,7 +201,7 @@ impl<'a> View<'a> {
     pub fn inheritance(self, leader_epoch: i32, stored: &[SegmentMetadata]) -> Option<(i64, SegmentMetadata)> {
         let list = self.list.with_stored(stored);
         let earlier = || list.finished_from(0).filter(|entry| entry.last_epoch < leader_epoch);
-        // Of equal ones this takes the newest upload.
+        // Ties go to the newest upload.
         let last = earlier().rev().max_by_key(|entry| (entry.last_epoch, entry.end_offset)).filter(|last| !self.is_passed(last))?;
         let start = earlier().map(|entry| entry.start_offset).min()?;
         Some((start.max(self.log_start_offset), list.metadata(last)))
@@ -223,8 +223,8 @@ impl<'a> View<'a> {
         expiry
     }
 
-    /// A segment of another history stays until then too, because another unclean election may
-    /// bring that history back.
+    /// Returns whether the log start has passed a segment. Diverged segments stay until then too,
+    /// because another unclean election may revive their history.
     fn is_passed(self, entry: &Entry) -> bool {
         let precedes = |&(epoch, offset): &(i32, i64)| offset <= self.log_start_offset && entry.last_epoch < epoch;
         entry.end_offset < self.log_start_offset || self.epochs.first().is_some_and(precedes)
@@ -234,7 +234,7 @@ impl<'a> View<'a> {
     /// passed it. Returns `None` if it has records that they lack.
     pub fn replacements(self, segment: &SegmentMetadata) -> Option<Vec<Span>> {
         let entry = Entry::new(segment, CopyFinished)?;
-        // A log that still starts at 0 has given nothing up. It may have begun without knowing the store.
+        // A log that starts at 0 has deleted nothing. It may just be unaware of the store.
         if self.is_passed(&entry) && self.log_start_offset > 0 {
             return Some(Vec::new());
         }

@@ -57,7 +57,7 @@ impl Opened {
         }
     }
 
-    /// Returns room for a decrypted chunk, and for the decoded block.
+    /// Allocates the buffers for a decrypted chunk and for the decoded block.
     fn buffers(&self, block: u64, stored_len: usize) -> [Buffer; 2] {
         let index = &self.manifest.chunks;
         let size = if self.is_plain() { 0 } else { chunks::len(index.original(index.chunks_of(block))) as usize };
@@ -67,7 +67,7 @@ impl Opened {
     fn decode_block(&self, block: u64, stored: Bytes, [mut decrypted, mut decoded]: [Buffer; 2]) -> Result<Bytes, String> {
         let index = &self.manifest.chunks;
         if stored.len() as u64 != chunks::len(index.stored(index.chunks_of(block))) {
-            return Err("it is cut short".to_owned());
+            return Err("it is truncated".to_owned());
         }
         let mut rest = stored.clone();
         for chunk in index.chunks_of(block) {

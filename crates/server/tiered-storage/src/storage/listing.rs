@@ -148,7 +148,7 @@ impl RemoteStorage {
         Ok(histories.into_iter().flatten().collect())
     }
 
-    /// Takes the deleted and the replaced records out of `histories`. One that has no others is left out.
+    /// Removes deleted and replaced records from `histories`, and drops the empty ones.
     pub async fn without_deleted(&self, histories: Vec<History>) -> Result<Vec<History>, RemoteError> {
         let read = |n: usize| -> BoxFuture<'_, _> { Box::pin(LogStarts::read(self, histories[n].topic_id, histories[n].partition)) };
         let starts = concurrently(histories.len(), read).await?;
@@ -197,8 +197,7 @@ impl RemoteStorage {
         for at in n..history.segments.len() {
             let segment = &history.segments[at];
             let end = history.offsets_of(segment).end;
-            // The manifest of a segment that counts only in part has the decisions of another
-            // history.
+            // The manifest of a partly diverged segment has another history's outcomes.
             if end > segment.end_offset
                 && let Some(all) = self.aborted_txns(segment).await?
             {

@@ -18,10 +18,9 @@ use crate::segment::{AbortedTxn, IndexType, SegmentMetadata};
 
 /// The most that one read returns, unless its first batch is larger.
 const MAX_READ_SIZE: usize = 16 << 20;
-/// The number of readers of one segment that are recognized when they go on.
+/// The maximum number of sequential readers tracked per segment.
 const MAX_READ_ENDS: usize = 64;
-/// A reader gets this many bytes ahead for each that it has read in a row, so one that soon stops
-/// wastes few downloads.
+/// The read-ahead per byte read sequentially, so that short reads waste few downloads.
 const AHEAD_PER_BYTE: u64 = 2;
 /// A larger piece is copied on a blocking thread, where no other client's request waits for it.
 const MAX_COPIED_AT_ONCE: usize = 64 << 10;
@@ -61,8 +60,8 @@ impl RemoteStorage {
         self.distrust(&reader.opened, result)
     }
 
-    /// As [`RemoteStorage::read`] of at least one batch, but proves that the bucket still has them, which a
-    /// cached copy does not. It is for one who is about to delete another copy.
+    /// Like [`RemoteStorage::read`], but returns at least one batch and bypasses the cache, to
+    /// prove that the bucket has the data before another copy is deleted.
     pub async fn read_uncached(
         &self,
         segment: &SegmentMetadata,
@@ -75,7 +74,7 @@ impl RemoteStorage {
         reader.read(offset, upper_offset, max_bytes.min(MAX_READ_SIZE), true).await
     }
 
-    /// Without our CRCs, any cached part of a segment can be the cause of damage in another.
+    /// Evicts a segment without ottla's CRCs after corruption, as any cached part may be at fault.
     fn distrust<T>(&self, opened: &Opened, result: Result<T, RemoteError>) -> Result<T, RemoteError> {
         if opened.manifest.additions.is_none() && matches!(result, Err(RemoteError::Damaged { .. } | RemoteError::Config(_))) {
             self.0.cache.forget(opened.manifest.segment.id);
@@ -183,8 +182,7 @@ impl RemoteStorage {
     }
 }
 
-/// Notes where a read has ended. Returns the bytes that were read in a row, if it began where another
-/// had ended.
+/// Records a read's end. Returns the sequential byte count if it continued another read.
 fn note_read(opened: &Opened, offset: i64, next_offset: i64, bytes: u64) -> Option<u64> {
     let mut ends = opened.read_ends.lock();
     let earlier = ends.iter().position(|(end, _)| *end == offset).and_then(|at| ends.remove(at));
@@ -300,7 +298,7 @@ impl Reader<'_> {
         walk.header(&bytes).map_err(|flaw| self.storage.damaged(&self.opened.log_key, flaw))
     }
 
-    /// Returns checked batches, and the place after them.
+    /// Returns verified batches and the position after them.
     async fn batches(&mut self, start: Walk, max_bytes: usize, upper_offset: i64) -> Result<(Bytes, Walk), RemoteError> {
         let storage = self.storage;
         let _turn = if max_bytes > MAX_READ_SIZE { Some(storage.0.large_batch.lock().await) } else { None };

@@ -142,7 +142,7 @@ impl Encoder {
         Ok(Box::new(Encoder { segment, data, scan, chunks, chunk_crcs: Vec::new(), key }))
     }
 
-    /// Returns room for a block's records, for one compressed chunk, and for its stored form.
+    /// Allocates the buffers for a block's records, a compressed chunk and its stored form.
     fn buffers(&self, block: u64) -> [Buffer; 3] {
         let size = chunks::len(self.chunks.original(self.chunks.chunks_of(block))) as usize;
         let bound = zstd::zstd_safe::compress_bound(size) + encryption::OVERHEAD;

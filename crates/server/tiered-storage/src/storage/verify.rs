@@ -52,7 +52,7 @@ impl RemoteStorage {
         Ok(())
     }
 
-    /// Shows all bytes of the segment to `scan`.
+    /// Feeds all bytes of the segment to `scan`.
     pub(super) async fn scan(&self, opened: &Arc<Opened>, mut scan: Scan) -> Result<Scan, RemoteError> {
         for block in opened.manifest.chunks.blocks(0..u64::MAX) {
             let (bytes, _) = self.download_block(opened, block).await?;

@@ -1,7 +1,6 @@
-//! The requests to other nodes of the quorum in Kafka's form, and what their responses say. Source:
-//! Kafka's `RaftUtil`.
+//! Builds KRaft requests and parses their responses. Source: Kafka's `RaftUtil`.
 //!
-//! A response that says nothing about the metadata log's only partition counts as none.
+//! A response without the metadata partition is treated as no response.
 
 use ottla_log::raft::election::{VoteAnswer, VoteAsked};
 use ottla_log::raft::engine::LogEnd;
@@ -17,13 +16,13 @@ use super::PeerOptions;
 use crate::quorum::messages::{Address, LeaderAnswer, SnapshotPart};
 use crate::quorum::metadata_log::METADATA_TOPIC_ID;
 
-/// How long the leader may wait for news before it answers a fetch.
+/// The `max_wait_ms` of a metadata fetch.
 const FETCH_MAX_WAIT_MS: i32 = 500;
 
 /// The leader that a response names, and its address.
 type Leader = Option<(i32, Address)>;
 
-/// The nullable number of a node.
+/// Converts a node id, which is negative if absent, to an option.
 fn id(id: i32) -> Option<i32> {
     (id >= 0).then_some(id)
 }

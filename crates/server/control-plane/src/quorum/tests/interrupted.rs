@@ -1,4 +1,4 @@
-//! Starts on what a kill, a power cut or a damaged disk leaves of the metadata log.
+//! Tests of startup from a metadata log after a kill, a power cut or corruption.
 
 use std::path::PathBuf;
 

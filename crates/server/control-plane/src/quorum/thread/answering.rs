@@ -1,5 +1,4 @@
-//! What the other nodes of the quorum ask, and how this one answers. Source: the handlers of
-//! requests in Kafka's `KafkaRaftClient`.
+//! Handles requests from other quorum nodes. Source: Kafka's `KafkaRaftClient`.
 
 use ottla_log::raft::engine::Event;
 use ottla_log::raft::fetching::{FetchAnswer, FetchAsked, FetchedContent};
@@ -14,13 +13,13 @@ use crate::quorum::{QuorumError, sole_node};
 /// The longest that a fetch may wait, whatever it asks for.
 const MAX_WAIT_MS: u64 = 30_000;
 
-/// A fetch that waits for news.
+/// A fetch that waits for new records or a higher high watermark.
 pub(super) struct WaitingFetch {
     asked: FetchAsked,
     /// The high watermark that the other node knows.
     high_watermark: i64,
     pub(super) deadline_ms: u64,
-    /// The answer if nothing happens until then.
+    /// The response to send at the deadline.
     answer: FetchAnswer,
     reply: Reply<FetchAnswer>,
 }
@@ -85,8 +84,7 @@ impl QuorumThread {
         Ok(())
     }
 
-    /// Answers the request that changed the voters, once the change is committed or this node leads
-    /// no more.
+    /// Responds to a voter change once it is committed or the leadership is lost.
     pub(super) fn answer_voter_change(&mut self) {
         let is_committed = |offset: i64| self.engine.high_watermark().is_some_and(|end| end > offset);
         let result = match &self.voter_change {
@@ -99,9 +97,8 @@ impl QuorumThread {
         }
     }
 
-    /// Answers the leader of another quorum with this cluster's ID, without a word about this one.
-    /// If that leader counts this node among its voters, this node should never have founded a
-    /// quorum, and stops.
+    /// Responds to the leader of another quorum with the same cluster id, revealing nothing. If it
+    /// lists this node as a voter, this node was bootstrapped by mistake, and stops.
     fn answer_other_quorum(&self, announcement: &Announcement, reply: Reply<LeaderAnswer>) -> Result<(), QuorumError> {
         self.reply(reply, None, LeaderAnswer { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None });
         let is_meant = announcement.voter.is_some_and(|voter| voter.id == self.node_id);
@@ -126,7 +123,7 @@ impl QuorumThread {
         Ok(if is_meant { ErrorCode::None } else { ErrorCode::InvalidVoterKey })
     }
 
-    /// Reads what follows another replica's log.
+    /// Reads the records for a replica's fetch.
     fn read_for(&mut self, asked: FetchAsked) -> Result<FetchAnswer, QuorumError> {
         match self.engine.answer_fetch(asked, &self.log, self.clock.monotonic_ms()) {
             Ok((answer, commands)) => {
@@ -142,7 +139,7 @@ impl QuorumThread {
         }
     }
 
-    /// Answers the fetches for which there is news, and those that have waited long enough.
+    /// Completes the waiting fetches that have updates or have timed out.
     pub(super) fn answer_waiting_fetches(&mut self) -> Result<(), QuorumError> {
         if self.waiting_fetches.is_empty() {
             return Ok(());
@@ -180,7 +177,7 @@ impl QuorumThread {
     }
 }
 
-/// Returns whether an answer should not wait.
+/// Returns whether a fetch response should be sent immediately.
 fn has_news(answer: &FetchAnswer, high_watermark: i64) -> bool {
     let is_empty = matches!(&answer.content, FetchedContent::Records(records) if records.is_empty());
     answer.error.is_error() || !is_empty || answer.high_watermark.is_some_and(|offset| offset > high_watermark)

@@ -22,10 +22,10 @@ use crate::quorum::snapshot_files::PartialSnapshot;
 
 /// The longest pause between two fetches that fail.
 const MAX_BACKOFF_MS: u64 = 200;
-/// How often a follower compares what the voters say about it.
+/// How often a follower checks its own entry in the voter set.
 const VOTE_CHECK_INTERVAL_MS: u64 = 2000;
 
-/// The fetches from one leader in one epoch, or of one that is looked for.
+/// The fetch state for one target (a leader, or leader discovery) in one epoch.
 #[derive(Default)]
 pub(super) struct Fetching {
     /// Whom to fetch from, and the epoch.
@@ -121,7 +121,7 @@ impl QuorumThread {
         self.handle(Event::AnnouncementAnswered { error, epoch, leader_id })
     }
 
-    /// Notes that the last fetch brought nothing, so that the next one waits.
+    /// Records a failed fetch, so that the next one backs off.
     fn fetch_failed(&mut self) {
         let [first, longest] = [self.retry_backoff_ms, MAX_BACKOFF_MS].map(Duration::from_millis);
         let backoff_ms = Backoff::new(first, longest).exact(self.fetching.failures).as_millis() as u64;
@@ -155,7 +155,7 @@ impl QuorumThread {
         match self.engine.take_fetched(asked, answer, &mut self.log, self.clock.monotonic_ms()) {
             Ok(commands) => {
                 if !has_failed && self.engine.leader_id().is_none() {
-                    // A leader that this node has refused goes on answering.
+                    // Back off, because a rejected leader keeps responding.
                     self.fetch_failed();
                 } else if !has_failed {
                     self.fetching.failures = 0;
@@ -165,8 +165,8 @@ impl QuorumThread {
                     if has_records {
                         self.check_own_vote();
                     } else if commands.is_empty() {
-                        // A leader that keeps offering a snapshot which this node has is not asked
-                        // in a tight loop.
+                        // Back off if the leader keeps offering a snapshot that this node already
+                        // has.
                         self.fetching.next_ms = self.clock.monotonic_ms() + self.retry_backoff_ms;
                     }
                 }
@@ -253,8 +253,7 @@ impl QuorumThread {
         if snapshot.size_bytes >= part.size_bytes { self.install_snapshot() } else { Ok(()) }
     }
 
-    /// Continues from the snapshot that has arrived. The feed notices by itself that the log starts
-    /// later now.
+    /// Installs the downloaded snapshot. The feed detects the new log start by itself.
     fn install_snapshot(&mut self) -> Result<(), QuorumError> {
         let Some(snapshot) = self.fetching.snapshot.take() else { return Ok(()) };
         let id = snapshot.id;
@@ -288,14 +287,13 @@ fn log_refusal(error: ErrorCode) {
         ErrorCode::ClusterAuthorizationFailed => {
             tracing::error!("the controllers deny this node CLUSTER_ACTION; add its principal, which their log names, to super.users");
         }
-        // It is being stopped.
+        // The peer is shutting down.
         ErrorCode::BrokerNotAvailable => {}
         error => tracing::error!(error = error.name(), "another node of the quorum refuses this one"),
     }
 }
 
-/// Returns what a voter's answer to a fetch in `epoch` says about the leader, if the voter does not
-/// lead this epoch. `asked` is the voter.
+/// Derives a leader event from the fetch response of the non-leader voter `asked`.
 fn news_of_leader(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Option<Event> {
     match (asked, answer.leader_id) {
         _ if answer.error != ErrorCode::NotLeaderOrFollower || answer.epoch != epoch => None,
@@ -305,7 +303,7 @@ fn news_of_leader(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Optio
     }
 }
 
-/// What the leader must correct in the voters.
+/// A change that this node needs in the voter set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Correction {
     /// This voter listens elsewhere, or the leader does not know its directory.

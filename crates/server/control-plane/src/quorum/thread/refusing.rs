@@ -1,6 +1,5 @@
-//! What this node does about a leader that lacks committed metadata. Raft elects no such leader, so
-//! it comes from a mistake: controllers that were formatted again, or whose disks lost what they had
-//! synced. Apache Kafka ends at such a leader, and follows it after the restart.
+//! Handles a leader that lacks committed metadata, which only happens after controllers were
+//! reformatted or lost synced data. Apache Kafka exits, and follows it after a restart.
 //!
 //! Invariant: the log and the snapshots stay as they are.
 
@@ -14,7 +13,7 @@ use crate::quorum::QuorumError;
 use crate::quorum::recovery::RecoveredMetadata;
 
 impl QuorumThread {
-    /// Leaves the leader, and tells the operator.
+    /// Stops following the leader, and logs an error.
     pub(super) fn refuse_leader(&mut self) -> Result<(), QuorumError> {
         let (leader, epoch, offset) = (self.engine.leader_id().unwrap_or(-1), self.engine.epoch(), self.engine.committed_offset());
         tracing::error!(
@@ -33,9 +32,9 @@ impl QuorumThread {
         Ok(())
     }
 
-    /// Returns whether a snapshot comes from a cluster that was founded again: it has none of the
-    /// voters that this node knows, and none of its topics. The voters alone prove nothing, because
-    /// all of them may have been replaced while this node was away.
+    /// Returns whether a snapshot comes from a cluster that was bootstrapped again: it has none of
+    /// the voters that this node knows, and none of its topics. The voters alone prove nothing,
+    /// because all of them may have been replaced while this node was away.
     pub(super) fn is_of_other_history(&self, snapshot: &Snapshot) -> Result<bool, QuorumError> {
         let (kraft_version, known) = self.engine.voters().at(self.engine.committed_offset() - 1);
         let Some(known) = known.filter(|_| kraft_version > 0) else { return Ok(false) };

@@ -1,5 +1,4 @@
-//! Decides whom a node asks for metadata while its leader does not answer. Source: Kafka's
-//! `KafkaRaftClient.maybeSendFetchToBestNode`.
+//! Picks a fetch target while the leader is down. Source: `maybeSendFetchToBestNode`.
 //!
 //! After one failure the node asks the other servers, which may know a new leader, until one of them
 //! answers or all have failed. Only then does it try the leader again, because a silent leader costs
@@ -10,10 +9,9 @@ use crate::quorum::messages::Address;
 /// A node that can be asked, and its ID if it is a voter.
 pub(super) type Server = (Option<i32>, Address);
 
-/// The state of the search.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Search {
-    /// How often another server than the leader was asked.
+    /// The round-robin counter for servers other than the leader.
     turn: usize,
     /// How many fetches in a row got no answer; 0 if the leader is to be asked.
     unanswered: usize,
@@ -53,7 +51,7 @@ impl Search {
         self.unanswered += 1;
     }
 
-    /// Notes that it has answered. A leader that answers with an error may have a successor too.
+    /// Records a response. An error from the leader may also mean that it was replaced.
     pub(super) fn answered(&mut self, is_error: bool) {
         self.unanswered = usize::from(is_error && self.has_asked_leader);
     }

@@ -15,8 +15,8 @@ const UNREAD: &str = "Kafka does not read it either";
 pub(super) const LZ4_LEVEL: &str = "lz4 has one strength here, its fastest";
 pub(super) const PREALLOCATE: &str = "files grow as they are written";
 const THREADS: &str = "all work is shared by as many threads as there are processors";
-const LINGER: &str = "records that come together are written together, without waiting for more";
-const METRICS: &str = "metrics are counted from the start, in windows that their reader chooses";
+const LINGER: &str = "concurrent records are written together, without lingering";
+const METRICS: &str = "metrics are cumulative since startup, and the monitoring system chooses the window";
 const REPORTERS: &str = "ottla loads no Java classes, so it sends metrics nowhere; metrics.listener=HOST:PORT serves them to Prometheus";
 const ASSIGNORS: &str = "no group could use this assignor, since ottla loads no Java classes";
 pub(super) const WARMUP: &str = "as in Kafka 4.4, no warm-up tasks are assigned; standby replicas shorten a restore";
@@ -106,7 +106,7 @@ pub(super) const BROKER: &[Definition] = &[
     define("metadata.log.segment.ms", Long, "604800000", Any, High),
     define("metadata.max.retention.bytes", Long, "104857600", Any, High),
     define("metadata.max.retention.ms", Long, "604800000", Any, High),
-    define("metadata.max.idle.interval.ms", Int, "500", AtLeast(0), Low).harmless("nothing is written while nothing happens"),
+    define("metadata.max.idle.interval.ms", Int, "500", AtLeast(0), Low).harmless("no records are written while the cluster is idle"),
     no_default("internal.metadata.log.segment.bytes", Int, Any, Low).internal().harmless(INTERNAL),
     define("internal.metadata.max.batch.size.in.bytes", Int, "8388608", Any, Low).internal().harmless(INTERNAL),
     define("internal.metadata.delete.delay.millis", Long, "60000", Any, Low).internal().harmless(INTERNAL),
@@ -138,9 +138,9 @@ pub(super) const BROKER: &[Definition] = &[
     define("replica.fetch.response.max.bytes", Int, "10485760", AtLeast(0), Medium),
     define("num.replica.fetchers", Int, "1", AtLeast(1), High).cluster_wide(),
     define("replica.high.watermark.checkpoint.interval.ms", Long, "5000", Any, High),
-    define("fetch.purgatory.purge.interval.requests", Int, "1000", Any, Medium).harmless("a waiting request is forgotten as soon as it is answered"),
-    define("producer.purgatory.purge.interval.requests", Int, "1000", Any, Medium).harmless("a waiting request is forgotten as soon as it is answered"),
-    define("delete.records.purgatory.purge.interval.requests", Int, "1", Any, Medium).harmless("a waiting request is forgotten as soon as it is answered"),
+    define("fetch.purgatory.purge.interval.requests", Int, "1000", Any, Medium).harmless("a delayed request is purged as soon as it completes"),
+    define("producer.purgatory.purge.interval.requests", Int, "1000", Any, Medium).harmless("a delayed request is purged as soon as it completes"),
+    define("delete.records.purgatory.purge.interval.requests", Int, "1", Any, Medium).harmless("a delayed request is purged as soon as it completes"),
     define("auto.leader.rebalance.enable", Boolean, "true", Any, High),
     define("leader.imbalance.check.interval.seconds", Long, "300", AtLeast(1), High),
     define("unclean.leader.election.interval.ms", Long, "300000", AtLeast(1), Medium).internal(),
@@ -272,7 +272,7 @@ pub(super) const BROKER: &[Definition] = &[
     define("group.share.partition.max.record.locks", Int, "2000", Between(100, 10000), Medium),
     define("group.share.max.partition.max.record.locks", Int, "4000", Between(2000, 10000), Medium),
     define("group.share.min.partition.max.record.locks", Int, "100", Between(100, 2000), Medium),
-    define("share.fetch.purgatory.purge.interval.requests", Int, "1000", Any, Medium).harmless("a waiting request is forgotten as soon as it is answered"),
+    define("share.fetch.purgatory.purge.interval.requests", Int, "1000", Any, Medium).harmless("a delayed request is purged as soon as it completes"),
     define("group.share.max.share.sessions", Int, "2000", AtLeast(1), Medium),
     define("group.share.persister.class.name", String, "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Medium).internal().refused("the state of share groups would be kept elsewhere, since ottla loads no Java classes"),
     define("group.share.dlq.manager.class.name", String, "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, Medium).internal().refused("dead letters would go elsewhere, since ottla loads no Java classes"),
@@ -307,7 +307,7 @@ pub(super) const BROKER: &[Definition] = &[
     define("controller.quorum.election.timeout.ms", Int, "1000", AtLeast(0), High),
     define("controller.quorum.fetch.timeout.ms", Int, "2000", AtLeast(0), High),
     define("controller.quorum.election.backoff.max.ms", Int, "1000", AtLeast(0), High),
-    define("controller.quorum.append.linger.ms", Int, "25", AtLeast(0), Medium).harmless("changes that wait are committed together, and none waits for others"),
+    define("controller.quorum.append.linger.ms", Int, "25", AtLeast(0), Medium).harmless("pending changes are committed together, without lingering"),
     define("controller.quorum.request.timeout.ms", Int, "2000", AtLeast(0), Medium),
     define("controller.quorum.retry.backoff.ms", Int, "20", AtLeast(0), Low),
     define("controller.quorum.auto.join.enable", Boolean, "false", Any, Low),
@@ -321,11 +321,11 @@ pub(super) const BROKER: &[Definition] = &[
     define("kafka.metrics.polling.interval.secs", Int, "10", AtLeast(1), Low).harmless(METRICS),
     define("telemetry.max.bytes", Int, "1048576", AtLeast(1), Low),
     define("quota.window.num", Int, "11", AtLeast(1), Low),
-    define("replication.quota.window.num", Int, "11", AtLeast(1), Low).harmless("the copies of the last 11 seconds always count"),
+    define("replication.quota.window.num", Int, "11", AtLeast(1), Low).harmless("the replication rate is always measured over the last 11 seconds"),
     define("alter.log.dirs.replication.quota.window.num", Int, "11", AtLeast(1), Low).harmless("replicas that move to another directory are throttled without windows"),
     define("controller.quota.window.num", Int, "11", AtLeast(1), Low),
     define("quota.window.size.seconds", Int, "1", AtLeast(1), Low),
-    define("replication.quota.window.size.seconds", Int, "1", AtLeast(1), Low).harmless("the copies of the last 11 seconds always count"),
+    define("replication.quota.window.size.seconds", Int, "1", AtLeast(1), Low).harmless("the replication rate is always measured over the last 11 seconds"),
     define("alter.log.dirs.replication.quota.window.size.seconds", Int, "1", AtLeast(1), Low).harmless("replicas that move to another directory are throttled without windows"),
     define("controller.quota.window.size.seconds", Int, "1", AtLeast(1), Low),
     no_default("client.quota.callback.class", Class, Any, Low).refused("clients would have other quotas than it gives them, since ottla loads no Java classes"),
@@ -393,7 +393,7 @@ pub(super) const BROKER: &[Definition] = &[
     no_default("sasl.oauthbearer.assertion.private.key.file", String, Any, Medium),
     no_default("sasl.oauthbearer.assertion.private.key.passphrase", Password, Any, Medium),
     no_default("sasl.oauthbearer.assertion.template.file", String, Any, Medium),
-    define("sasl.oauthbearer.scope.claim.name", String, "scope", Any, Low).harmless("nothing is decided by the scope of a token"),
+    define("sasl.oauthbearer.scope.claim.name", String, "scope", Any, Low).harmless("the scope of a token is not used"),
     define("sasl.oauthbearer.sub.claim.name", String, "sub", Any, Low),
     no_default("sasl.oauthbearer.token.endpoint.url", String, Any, Medium),
     no_default("sasl.oauthbearer.jwks.endpoint.url", String, Any, Medium),

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::storage::fs;
 
-/// The variable that tells `ottla serve` that its properties have all that the variables say.
+/// The variable that tells `ottla serve` that its properties already include the environment.
 pub const IN_CONTAINER: &str = "OTTLA_CONTAINER";
 /// The voters of a new dynamic quorum, as `kafka-storage format --initial-controllers` takes them.
 pub const INITIAL_CONTROLLERS: &str = "KAFKA_INITIAL_CONTROLLERS";
@@ -41,7 +41,7 @@ impl Variables<'_> {
         }
     }
 
-    /// Returns a variable that is yes or no.
+    /// Parses a boolean (yes or no) variable.
     pub fn flag(self, name: &str) -> Result<Option<bool>, String> {
         let parse = |text: String| match text.trim().trim_matches(['"', '\'']).to_lowercase().as_str() {
             "yes" | "true" | "1" => Ok(true),
@@ -52,7 +52,7 @@ impl Variables<'_> {
     }
 }
 
-/// Returns how many brokers the numbers of replicas in a node's properties need, if they say so.
+/// Returns the number of brokers that the replication factors in `properties` imply, if any.
 pub fn brokers_asked_for(properties: &BTreeMap<String, String>) -> Option<usize> {
     let number = |name: &str| properties.get(name)?.trim().parse::<usize>().ok();
     // One replica for new topics is Kafka's default, so it says nothing about the cluster.

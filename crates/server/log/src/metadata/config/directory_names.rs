@@ -1,6 +1,5 @@
-//! Refuses names of log directories that were written for a shell. A properties file expands
-//! nothing, so `~/data` would be a directory called `~`, in a place that depends on where the node
-//! was started.
+//! Rejects log directory names that use shell syntax. A properties file expands nothing, so
+//! `~/data` would be a directory called `~`, in a place that depends on where the node was started.
 //!
 //! Invariant: a directory that exists is accepted, because former releases created such directories.
 
@@ -39,7 +38,7 @@ pub fn check(properties: &BTreeMap<String, String>) -> Result<Vec<String>, Confi
     Ok(warnings)
 }
 
-/// Returns why a name does not mean what it seems to, and what to do.
+/// Returns the problem and the fix if `name` uses syntax that properties files do not support.
 fn oddity(name: &str) -> Option<(&'static str, &'static str)> {
     let is_variable =
         |part: &str| part.strip_prefix('$').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'));

@@ -21,7 +21,7 @@ pub enum Effect {
 }
 
 impl Definition {
-    /// Refuses a value that needs something this program does not have.
+    /// Rejects a value that needs an unsupported feature.
     pub fn check_effect(&self, text: &str) -> Result<(), ConfigError> {
         let Effect::Refused { accepted, reason } = self.effect else { return Ok(()) };
         if self.is_default(text) || items(text).all(|item| accepted.contains(&item) || self.default_items().any(|known| known == item)) {

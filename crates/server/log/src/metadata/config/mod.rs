@@ -1,8 +1,8 @@
 //! The definitions of Kafka 4.3's configs: names, types, defaults, validators, update modes and
 //! synonyms of broker, topic, group and client metrics configs.
 //!
-//! Invariant: this module only defines configs. `broker::config` decides which value is in force on
-//! a node.
+//! Invariant: this module only defines configs. The control plane decides which value is in force
+//! on a node.
 //! Invariant: the texts of [`ConfigError`] are Kafka's own, because clients and tools print them
 //! unchanged.
 //!
@@ -233,7 +233,7 @@ impl ConfigError {
 pub struct ConfigDef {
     definitions: Vec<&'static Definition>,
     by_name: HashMap<&'static str, &'static Definition>,
-    /// Those that are not internal, in the order of a Java hash map.
+    /// The configs that are not internal, in the iteration order of a Java hash map.
     described: Vec<&'static Definition>,
 }
 
@@ -244,7 +244,7 @@ impl ConfigDef {
     fn new(definitions: impl IntoIterator<Item = &'static Definition>) -> ConfigDef {
         let definitions: Vec<_> = definitions.into_iter().collect();
         let by_name = definitions.iter().map(|definition| (definition.name, *definition)).collect();
-        // Kafka's map lacks the internal configs, so they must not make this one grow.
+        // Kafka's map lacks the internal configs, so they must not affect this one's capacity.
         let public: Vec<&'static Definition> = definitions.iter().copied().filter(|definition| !definition.internal).collect();
         let order = java_hash::map_order(public.iter().map(|definition| definition.name), 16);
         let described = order.into_iter().map(|index| public[index]).collect();

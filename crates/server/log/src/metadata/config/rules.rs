@@ -9,7 +9,7 @@ use ottla_wire::internal::java::regex::Regex;
 
 use super::{ConfigError, ConfigValues, client_metrics, group, topic};
 
-/// Config texts by name.
+/// Unparsed config values by name.
 pub type Properties = BTreeMap<String, String>;
 
 /// Checks the configs that a topic will have.

@@ -56,7 +56,7 @@ pub(super) const TOPIC: &[Definition] = &[
     define("remote.upload.interval.ms", Long, "-1", AtLeast(-1), Medium).synonym("log.remote.upload.interval.ms").internal(),
     define("confluent.key.schema.validation", Boolean, "false", Any, Medium).internal(),
     define("confluent.value.schema.validation", Boolean, "false", Any, Medium).internal(),
-    // Confluent's brokers take any class, so the controller judges these, and not the tools.
+    // Confluent accepts any class name, so the controller validates these, not the tools.
     define("confluent.key.subject.name.strategy", String, TOPIC_NAME_STRATEGY, Any, Medium).internal(),
     define("confluent.value.subject.name.strategy", String, TOPIC_NAME_STRATEGY, Any, Medium).internal(),
     define("key.schema.validation.mode", String, "id", OneOf(&["id", "full"]), Medium).internal(),

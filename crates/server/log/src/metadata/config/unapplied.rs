@@ -1,5 +1,5 @@
-//! Dynamic broker configs that a cluster accepts, but that some of its nodes may not follow. The node,
-//! `ottla check` and `kafka-configs` warn of them.
+//! Dynamic broker configs that a cluster accepts, but that some of its nodes may not apply. The
+//! node, `ottla check` and `kafka-configs` warn of them.
 //!
 //! Apache Kafka is stricter with providers in many small ways, such as a space in their list, and it drops
 //! the configs beside one that fails. So each use that can fail there gets a warning.
@@ -18,7 +18,7 @@ pub fn is_reference(text: &str) -> bool {
     text.contains("${")
 }
 
-/// Returns the id of the broker that applies the configs under this name. None reads those of `01`.
+/// Returns the id of the broker that applies this resource's configs. No broker reads `01`.
 pub fn applying_broker(name: &str) -> Option<i32> {
     name.parse().ok().filter(|id: &i32| *id >= 0 && id.to_string() == name)
 }
@@ -51,7 +51,7 @@ fn of_controller(broker: &str, name: &str, text: &str) -> Option<String> {
         UNCLEAN_ELECTION if !broker.is_empty() => {
             Some(format!("{name} counts only while node {broker} is the active controller; set it for all brokers, or on the topics"))
         }
-        UNCLEAN_ELECTION if is_reference(text) => unresolved("takes this one for false"),
+        UNCLEAN_ELECTION if is_reference(text) => unresolved("treats this one as false"),
         MIN_ISR if is_reference(text) => unresolved("keeps no eligible leader replicas, and Apache Kafka's replaces no dead leader"),
         _ => None,
     }

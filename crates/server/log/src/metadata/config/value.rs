@@ -115,7 +115,7 @@ impl ConfigValue {
         }
     }
 
-    /// Returns what a validator of numbers or strings sees of this value.
+    /// Returns the value as input for the number and string validators.
     pub(super) fn as_scalar(&self) -> Scalar<'_> {
         match self {
             ConfigValue::Null => Scalar::Null,

@@ -63,7 +63,7 @@ pub fn property_from_file(variable: &str) -> Option<String> {
     (is_setting(name) && !is_setting(&whole)).then(|| name.to_owned())
 }
 
-/// Returns whether a property is for the login or the TLS of the endpoint for metrics.
+/// Returns whether a property configures authentication or TLS for the metrics endpoint.
 fn guards_metrics(property: &str) -> bool {
     let Some(name) = property.strip_prefix("metrics.") else { return false };
     matches!(name, "username" | "password") || (name.starts_with("ssl.") && is_known(name))

@@ -182,8 +182,7 @@ fn a_follower_stays_with_a_leader_that_answers() {
     assert_eq!(follower.take_fetched(&asked, answer, &mut log, 500).expect("appended"), []);
     assert_eq!((end(&log), follower.next_deadline_ms()), (end(&leader_log), Some(2500)));
     assert!(!follower.vote(pre_vote, 500).0.granted);
-    // The next answer tells what is committed: the leader has heard by the fetch that a majority
-    // has it.
+    // The next fetch acknowledges the records, so its response has the new high watermark.
     let asked = follower.fetch(1000);
     let (answer, _) = leader.answer_fetch(asked, &leader_log, 600).expect("read");
     let committed = Command::HighWatermark(log.end_offset());
@@ -206,7 +205,7 @@ fn a_follower_without_space_stays_with_its_leader() {
 fn a_follower_cuts_off_what_its_leader_does_not_have() {
     let (mut leader, leader_log, _) = leader_of_three();
     let mut log = MemoryLog::default();
-    // Written by a leader of epoch 1 elsewhere would be impossible, so these are of epoch 0.
+    // Epoch 1 cannot have had another leader, so the diverging records use epoch 0.
     log.append_as_leader(&data_batch(0, 0, 0, vec![vec![1].into(); 9]).expect("a batch"), 0).expect("appended");
     let mut follower = engine(3, &[1, 2, 3], None, end(&log));
     follower.handle(Event::LeaderAnnounced { leader_id: 1, epoch: 1 }, 0);
@@ -258,7 +257,7 @@ fn an_observer_looks_for_the_leader_and_never_stands_for_election() {
     assert_eq!((engine.epoch(), engine.fetch_target(), engine.next_deadline_ms()), (3, Some(FetchTarget::Leader(2)), None));
 }
 
-/// The leader may have made it a voter and then died, before it could hear of that.
+/// The leader may have died after making the observer a voter, but before replicating that.
 #[test]
 fn an_observer_supports_others_when_its_leader_is_silent() {
     let (mut leader, leader_log, _) = leader_of_three();

@@ -1,10 +1,9 @@
-//! Takes the damage out of a log that no other replica can repair, and keeps the batches around it.
-//! Recovery would cut the log at the first damage instead.
+//! Removes corrupt ranges from a log that no other replica can repair, and keeps the batches around
+//! them. Recovery would instead truncate at the first corruption.
 //!
-//! Invariant: a batch without records takes the place of each damaged range, as after a compaction. So
-//! no offset is given out twice, and no replica takes the range for a hole.
-//! Invariant: the damaged bytes are set aside first, and a segment is replaced in one step.
-//! Invariant: a lost marker is written again, or the producer's next one would decide its transaction.
+//! Invariant: an empty batch replaces each range, so no offset is reused and no gap appears.
+//! Invariant: corrupt bytes are quarantined first, and a segment is replaced atomically.
+//! Invariant: a lost marker is rewritten, or the producer's next one would decide its transaction.
 
 mod markers;
 
@@ -28,8 +27,8 @@ use crate::storage::loader::{CLEANED_SUFFIX, segment_base_offsets};
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::segment::{INDEX_SUFFIX, Segment, TIME_INDEX_SUFFIX, segment_path};
 
-/// Returns the damage that was taken out. Damage at the very end of the log is left to recovery, because
-/// nothing says which offsets it had, unless a bad block would stop recovery.
+/// Returns the removed ranges. Corruption at the log end has unknown offsets and is left to
+/// recovery, unless a bad block would stop recovery.
 pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
     let (config, bases) = (Arc::new(LogConfig::default()), segment_base_offsets(&fs::list(&log.dir)?));
     let epochs = LeaderEpochs::load(&log.dir).unwrap_or_else(|_| LeaderEpochs::new(&log.dir));
@@ -45,7 +44,7 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         let mut damage = segment.damage();
         let is_at_end = |damage: &mut Damage| n + 1 == bases.len() && damage.bytes.end == segment.size_bytes();
         if let Some(last) = damage.pop_if(is_at_end).filter(|_| segment.has_bad_blocks()) {
-            // Committed offsets are not given out again.
+            // Committed offsets must not be reused.
             damage.push(Damage { offsets: last.offsets.start..log.high_watermark.clamp(last.offsets.start, last.offsets.end), ..last });
         }
         segments.push((segment, damage));

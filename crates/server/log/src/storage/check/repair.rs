@@ -24,7 +24,7 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
         if let Some(dir) =
             log.dir.parent().filter(|_| log.checkpointed_start < log.log_start_offset && !log.dir.ends_with(CLUSTER_METADATA_DIR))
         {
-            // The new epochs begin at the first segment, which must not pass for the start of a tiered log.
+            // The rebuilt epochs begin at the first segment, which is not a tiered log's start.
             let checkpoints = DirCheckpoints::default();
             checkpoints.attach(dir);
             checkpoints.ensure(checkpoint::LOG_START_OFFSET_CHECKPOINT, &log.topic_partition, log.checkpointed_start)?;

@@ -1,7 +1,7 @@
 //! Compares the replicas of a partition on several stopped nodes, for `ottla check`.
 //!
-//! All replicas are read side by side, one batch header at a time. The check of each log has
-//! already verified the checksums, so batches with equal headers are equal.
+//! All replicas are read in lockstep, one batch header at a time. The check of each log has already
+//! verified the checksums, so batches with equal headers are equal.
 //!
 //! - A record below a node's high watermark must be on the other nodes too. A replica may begin
 //!   later, because each node deletes old segments by itself.

@@ -1,4 +1,4 @@
-//! Puts committed records that a follower has cut back into its log; see [`CutRecords`].
+//! Restores committed records that a follower truncated; see [`CutRecords`].
 
 use std::io;
 use std::path::Path;
@@ -18,8 +18,8 @@ use crate::storage::log::{Log, LogOptions};
 use crate::storage::segment::LOG_SUFFIX;
 use crate::storage::{fs, log_dirs, partition_metadata};
 
-/// Makes the log of their partition, which is one of `logs`, end with the cut records in `stray`.
-/// What it has in their place is set aside in turn, and `stray` stays. Returns the log's new end.
+/// Restores the truncated records in `stray` as the tail of their log in `logs`. Quarantines the
+/// records that they replace, and keeps `stray`. Returns the new log end offset.
 #[doc(hidden)]
 pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let refusal = |reason: String| StorageError::new(stray, io::Error::other(reason));
@@ -58,7 +58,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
         return Err(refusal(format!("the log lacks the records before offset {first_offset}; restore those that were cut there first")));
     }
 
-    // No file may vouch for the offsets that are about to change.
+    // No checkpoint may cover the offsets that are about to change.
     let log_dir = checked.dir.parent().unwrap_or(Path::new("."));
     log_dirs::remove_clean_shutdown(log_dir)?;
     let change = |name: &str, new: &dyn Fn(Option<i64>) -> Option<i64>| {
@@ -79,7 +79,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     Ok(log.log_end_offset())
 }
 
-/// Passes the cut batches to `visit` in their order. Fails at one that is damaged.
+/// Passes the truncated batches to `visit` in order. Fails at a corrupt one.
 fn each_batch(stray: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>) -> Result<(), StorageError> {
     for path in fs::list(&CutRecords::segments_dir(stray))?.iter().filter(|path| path.to_string_lossy().ends_with(LOG_SUFFIX)) {
         let file = LogFile::open(path)?;
@@ -133,7 +133,7 @@ mod tests {
         records.iter().map(|record| char::from(record.value.as_ref().expect("a value")[0])).collect()
     }
 
-    /// Returns the logs, and the cut records that a check finds, by their first offsets.
+    /// Returns the logs, and the truncated records that a check finds, by their first offsets.
     fn check(dir: &Path) -> (Vec<CheckedLog>, Vec<PathBuf>) {
         let mut strays = Vec::new();
         let mut found =
@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(letters(dir.path()), "aVWXYZ");
         assert_eq!(strays.iter().map(|stray| restore(stray, &logs).expect("restored")).collect::<Vec<_>>(), [4, 10]);
         assert_eq!(letters(dir.path()), "abcdefghij");
-        // The records that gave way are kept too.
+        // The replaced records are kept too.
         let (logs, all) = check(dir.path());
         restore(all.iter().find(|stray| !strays.contains(stray)).expect("a third"), &logs).expect("restored");
         assert_eq!(letters(dir.path()), "aVWXYZ");

@@ -47,8 +47,7 @@ impl Part {
     fn grow(&mut self, limit: usize) {
         let now = self.slots.len();
         let half_more = (now + now / 2).max(SMALLEST_PART);
-        // A part that exceeds its share grows in small steps: it only has more keys than others by
-        // chance.
+        // A shard exceeds its share of keys only by chance, so it then grows in small steps.
         let wanted = if half_more <= limit { half_more } else { limit.max(now + now / 8 + 1) };
         let old = std::mem::replace(&mut self.slots, vec![[0; 3]; wanted]);
         for slot in old.into_iter().filter(|slot| slot[2] != 0) {
@@ -66,7 +65,6 @@ impl Part {
     }
 }
 
-/// A map from keys to their last offsets.
 pub(super) struct OffsetMap {
     hashers: (RandomState, RandomState),
     parts: Vec<Part>,

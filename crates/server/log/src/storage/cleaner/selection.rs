@@ -19,7 +19,6 @@ pub(in crate::storage) struct Cleanable {
 }
 
 impl Cleanable {
-    /// Returns the dirty share of all bytes.
     pub(in crate::storage) fn dirty_ratio(&self) -> f64 {
         self.dirty_bytes as f64 / (self.clean_bytes + self.dirty_bytes).max(1) as f64
     }

@@ -33,7 +33,7 @@ pub(in crate::storage) struct Cleaning {
     changed: Condvar,
 }
 
-/// The right to clean the log, until it is dropped.
+/// A guard for exclusive cleaning of the log.
 pub(in crate::storage) struct Running<'a>(&'a Cleaning);
 
 /// Prevents any cleaning of the log until it is dropped.
@@ -61,7 +61,6 @@ impl Cleaning {
         !state.is_running && state.pauses == 0
     }
 
-    /// Returns whether the running cleaning must stop.
     pub(in crate::storage) fn is_aborted(&self) -> bool {
         self.state().abort
     }
@@ -126,8 +125,7 @@ impl Cleaning {
         self.changed.notify_all();
     }
 
-    /// Marks the log as uncleanable because a batch is unreadable. It is not cleaned again until a
-    /// restart or a repair.
+    /// Marks the log as uncleanable (an unreadable batch) until a restart or a repair.
     pub(in crate::storage) fn mark_uncleanable(&self) {
         self.state().uncleanable = true;
     }

@@ -38,12 +38,12 @@ pub(in crate::storage) struct Counts {
     pub(in crate::storage) without_key: u64,
 }
 
-/// The facts that decide which records survive one round over a log.
+/// The state that decides which records one compaction round retains.
 pub(super) struct Survivors<'a> {
     pub(super) map: &'a OffsetMap,
     pub(super) transactions: Transactions,
     pub(super) last_records: BTreeMap<i64, LastRecord>,
-    /// The offset of the oldest batch that each producer may send again.
+    /// The offset of the oldest batch that each producer may retry.
     pub(super) repeatable_from: BTreeMap<i64, i64>,
     pub(super) now_ms: i64,
     pub(super) delete_retention_ms: i64,
@@ -124,7 +124,7 @@ impl Survivors<'_> {
     }
 
     fn keep_header_if_needed(&self, header: &BatchHeader, out: &mut Vec<u8>) {
-        // A transaction is aborted if its repeat is refused, so nothing comes twice.
+        // A rejected retry aborts its transaction, so it cannot cause duplicates.
         let is_repeatable =
             !header.is_transactional() && self.repeatable_from.get(&header.producer_id).is_some_and(|from| header.base_offset >= *from);
         if is_repeatable || header.next_offset() == self.keep_batch_before || self.is_last_of_its_producer(header) {
@@ -160,8 +160,7 @@ impl Survivors<'_> {
         if record.offset > self.map.latest_offset() {
             return true;
         }
-        // A compacted topic refuses records without a key. Those from before it was compacted are
-        // removed.
+        // Drop records without a key, which predate the topic's `compact` policy.
         let Some(key) = record.key else {
             self.counts.without_key += 1;
             return false;

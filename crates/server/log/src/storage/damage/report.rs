@@ -1,5 +1,5 @@
-//! What a broker tells `ottla health` and `ottla cluster scrub` about damage. Kafka's protocol has no
-//! field for that, so it travels in a tagged field, which Apache Kafka ignores.
+//! A broker's corruption report for `ottla health` and `ottla cluster scrub`. It is sent in a
+//! tagged field, which Apache Kafka ignores.
 //!
 //! | Request with [`TAG`] | Asks for | The response's [`TAG`] |
 //! |---|---|---|
@@ -10,22 +10,22 @@ use bytes::Bytes;
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 use serde_json::{Value, json};
 
-/// Far above the tags that Kafka gives out, which count from 0.
+/// The report's tag, far above those that Kafka assigns from 0.
 pub const TAG: u32 = 10_000;
 
-/// The damage on one broker. The counts begin with its process.
+/// The corruption on one broker. Counters reset at a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DamageReport {
     /// The damage that is not repaired yet.
     pub damaged: Vec<DamagedRange>,
     pub found: u64,
-    /// What the log has said of the latest damage in any file, if that was within a day.
+    /// The log message of the latest corruption, if it is less than a day old.
     pub latest: Option<String>,
     pub repaired: u64,
-    /// The log directories whose disks do not answer.
+    /// The log directories whose disks are unresponsive.
     pub stalled: Vec<String>,
     pub scrubs_requested: u64,
-    /// The number of those requests after which a whole scrub has run.
+    /// The number of scrub requests that a completed scrub has covered.
     pub scrubs_answered: u64,
     pub scrubbed_bytes: u64,
 }

@@ -1,21 +1,21 @@
-//! Whether a disk is holding up work right now. `storage::hangs` decides that.
+//! The stall level of a disk, as set by `storage::hangs`.
 
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
 /// The number of stalled directories in the process.
 static STALLED: AtomicUsize = AtomicUsize::new(0);
 
-/// For how long a call has held up work that others wait for.
+/// How severely a slow file call is blocking other work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stall {
     None,
-    /// Reads are refused, writes wait, and work on many partitions leaves these for later.
+    /// Reads are rejected, writes wait, and multi-partition work defers this directory.
     Short,
     /// Writes of clients are refused too.
     Long,
 }
 
-/// Returns whether any directory is stalled, which saves the search for a particular one.
+/// Returns whether any directory is stalled, as a fast check before a lookup.
 #[inline]
 pub fn is_any_stalled() -> bool {
     STALLED.load(Ordering::Acquire) > 0

@@ -1,4 +1,4 @@
-//! Lets other threads see which file call a thread is in, because a call that hangs cannot tell.
+//! Publishes each thread's current file system call, so that a watchdog can detect hangs.
 //!
 //! Each thread has two counters that are odd while it is busy: one for its calls, and one for its
 //! steps. A step is a piece of work that others wait for, such as one poll of a task. No clock is read
@@ -90,7 +90,7 @@ pub(in crate::storage) fn threads() -> Vec<Arc<Thread>> {
     THREADS.lock().iter().filter_map(Weak::upgrade).collect()
 }
 
-/// A directory in which no further call may begin.
+/// A hung directory in which new file calls fail.
 pub(in crate::storage) struct Barred {
     pub(in crate::storage) dir: PathBuf,
     /// Directories inside it that may be other disks.
@@ -104,7 +104,7 @@ impl Barred {
     }
 }
 
-/// Has every later call there fail, as long as the process lives.
+/// Makes all later file calls in the directory fail until the process exits.
 pub(in crate::storage) fn bar(barred: Barred) {
     BARRED.lock().push(barred);
     IS_ANY_BARRED.store(true, Ordering::Release);
@@ -115,12 +115,12 @@ pub(in crate::storage) fn bar(barred: Barred) {
 pub struct Call(PhantomData<*const ()>);
 
 impl Call {
-    /// Begins a call that a sound disk answers soon.
+    /// Begins a call that a healthy disk completes quickly.
     pub(super) fn on(path: &Path) -> Result<Call, StorageError> {
         Call::begin(path, false)
     }
 
-    /// Begins a call that takes the longer the more data there is: a sync or a removal.
+    /// Begins a call whose duration grows with the amount of data: a sync or a removal.
     pub(super) fn bulk(path: &Path) -> Result<Call, StorageError> {
         Call::begin(path, true)
     }
@@ -173,7 +173,7 @@ impl Drop for Call {
     }
 }
 
-/// Runs work that others wait for. A disk that holds it up counts as stalled.
+/// Runs latency-critical work. A disk that blocks it counts as stalled.
 #[inline]
 pub fn step<T>(work: impl FnOnce() -> T) -> T {
     struct Step<'a>(&'a Counter);

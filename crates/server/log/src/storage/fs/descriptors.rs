@@ -1,4 +1,4 @@
-//! Keeps a process that is short of file descriptors from taking that for a failed disk.
+//! Handles file descriptor exhaustion, so that it is not mistaken for a disk failure.
 //!
 //! The system always hands out the lowest free number. So the highest numbers stay free for files if
 //! nothing that lasts, such as a connection, may keep one. When they run out too, the logs close the
@@ -13,14 +13,13 @@ use rustix::io::Errno;
 /// Closes unused files, and returns whether there were any.
 static CLOSE_IDLE: OnceLock<fn() -> bool> = OnceLock::new();
 
-/// Returns the number of descriptors that the process may have.
 pub(in crate::storage) fn limit() -> u64 {
     static LIMIT: LazyLock<u64> =
         LazyLock::new(|| rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX));
     *LIMIT
 }
 
-/// Returns whether the descriptor is among the last ones, which are for short uses by the logs.
+/// Returns whether the descriptor is in the top range, reserved for brief use by logs.
 #[doc(hidden)]
 pub fn is_reserved(descriptor: &impl AsRawFd) -> bool {
     let limit = limit();
@@ -37,7 +36,7 @@ pub fn close_idle_files() -> bool {
     CLOSE_IDLE.get().is_some_and(|close_idle| close_idle())
 }
 
-/// Runs an operation that opens a file, and repeats it if it finds no descriptor.
+/// Runs an operation that opens a file, and retries it while descriptors are exhausted.
 pub(super) fn with_descriptor<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     /// Other threads may hold the last descriptors for the length of a sync.
     const PAUSES: u32 = 100;

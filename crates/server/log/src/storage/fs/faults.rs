@@ -32,7 +32,6 @@ use crate::storage::bad_blocks::{block_at, overlap};
 /// The number of bytes that reach a disk together.
 const SECTOR: usize = 512;
 
-/// The kinds of fault that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fault {
     /// An operation failed, as from a bad sector.
@@ -165,7 +164,7 @@ impl BadSector {
         BadSector::failing(path, position, usize::MAX)
     }
 
-    /// Returns a sector that fails only so many reads.
+    /// Returns a sector that fails only the first `reads` reads.
     pub(crate) fn failing(path: &Path, position: u64, reads: usize) -> BadSector {
         let sector = Arc::new(Sector { file: File::open(path).expect("opened"), position, failures_left: reads.into() });
         bad_sectors().push(Arc::clone(&sector));
@@ -283,7 +282,6 @@ impl Disk {
         disk
     }
 
-    /// Returns the directory to use.
     pub(crate) fn dir(&self) -> PathBuf {
         self.root.path().join("disk")
     }
@@ -352,7 +350,7 @@ struct Unsynced {
     /// The known names of such files. Most writes go to files that are already in `files`.
     known: HashSet<PathBuf>,
     changes: Vec<Change>,
-    /// The directory for files that may come back.
+    /// Holds removed files that a power cut may restore.
     aside: PathBuf,
     numbers: u64,
 }

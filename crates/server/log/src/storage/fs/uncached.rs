@@ -1,5 +1,4 @@
-//! Reads a file from its disk instead of the page cache. Such a read finds what the disk has lost, and
-//! pushes nothing out of the cache.
+//! Direct reads that bypass the page cache, to detect disk corruption without evictions.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -9,7 +8,7 @@ use std::path::Path;
 use super::{Call, StorageError, failed, faults, with_descriptor};
 use crate::storage::bad_blocks::BLOCK_BYTES;
 
-/// Returns `None` if the file system has no such reads.
+/// Opens a file for direct reads. Returns `None` if the file system does not support them.
 pub(in crate::storage) fn open(path: &Path) -> Result<Option<File>, StorageError> {
     faults::check(path)?;
     let _call = Call::on(path)?;

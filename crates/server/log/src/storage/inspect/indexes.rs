@@ -56,8 +56,7 @@ impl<const SIZE: usize> Entries<SIZE> {
         Ok(())
     }
 
-    /// Returns the number of leading entries that satisfy `pred`. All entries that satisfy it must
-    /// come first.
+    /// Like [`slice::partition_point`], over the entries.
     fn partition_point(&mut self, pred: impl Fn(&[u8; SIZE]) -> bool) -> Result<u64, StorageError> {
         let (mut low, mut high) = (0, self.len());
         while low < high {

@@ -35,11 +35,10 @@ pub enum AppendOrigin {
     RaftLeader,
 }
 
-/// The transactional facts of an append.
+/// The transaction parameters of an append.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppendTransaction {
-    /// Refuse records that would begin a transaction here, unless `guard` belongs to their
-    /// verification.
+    /// Reject records that begin a transaction, unless `guard` matches their verification.
     pub verify: bool,
     /// From [`Log::maybe_begin_verification`].
     pub guard: Option<VerificationGuard>,
@@ -233,7 +232,7 @@ impl Log {
             size_bytes,
             duplicate: false,
         };
-        // Differs: a follower of Kafka stalls on a fetch from a larger segment, as a restore makes them.
+        // Differs: a Kafka follower stalls on oversized segments, which a restore can create.
         if size_bytes as u64 > config.segment_bytes.max(0) as u64 && origin != AppendOrigin::Replication {
             return Err(AppendError::RecordListTooLarge(format!(
                 "Message batch size is {size_bytes} bytes in append to partition {}, which exceeds the maximum configured segment size of {}.",
@@ -323,7 +322,7 @@ impl Log {
             segment.append_completed_txn(completed, writer.producers.last_stable_offset_after(completed))?;
             writer.producers.complete_txn(completed);
         }
-        // Only now, or a flush could move the recovery point over an abort without its index entry.
+        // Advance only now, or a flush could move the recovery point past an unindexed abort.
         {
             let mut offsets = self.offsets();
             offsets.log_end = OffsetMetadata {
@@ -341,7 +340,7 @@ impl Log {
     }
 }
 
-/// Refuses a producer after a later epoch of the same producer id has written here.
+/// Rejects a producer that a newer epoch has fenced.
 fn check_epoch_is_current(writer: &Writer, producer_id: i64, producer_epoch: i16) -> Result<(), AppendError> {
     match writer.producers.producer_epoch(producer_id) {
         Some(known) if producer_epoch < known => Err(AppendError::InvalidProducerEpoch(format!(

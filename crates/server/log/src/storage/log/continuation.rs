@@ -1,4 +1,4 @@
-//! Empties a log and has it continue after records that only the store has. Source:
+//! Resets a log to continue after its remote segments. Source:
 //! `TierStateMachine.buildRemoteLogAuxState`.
 //!
 //! Differs: Kafka creates the new segment first and then downloads the epochs and the producers. A
@@ -42,11 +42,11 @@ impl RemoteEnd {
     }
 }
 
-/// Parses a leader epoch checkpoint from a store. It refuses what a broker bears in its own files.
+/// Parses a remote leader epoch checkpoint, more strictly than a local one.
 pub fn remote_epochs(content: &[u8]) -> Result<Vec<(i32, i64)>, String> {
     let epochs = checkpoint::parse_epochs(content)?;
     if !content.ends_with(b"\n") || content.split_inclusive(|byte| *byte == b'\n').count() < 2 {
-        return Err("it is cut short".to_owned());
+        return Err("it is truncated".to_owned());
     }
     if epochs_ascend(&epochs) { Ok(epochs) } else { Err("its epochs are out of order".to_owned()) }
 }
@@ -67,7 +67,7 @@ impl Log {
         self.note(self.continue_at(&mut writer, log_start_offset, end.next_offset, &epochs, &end.producer_snapshot))
     }
 
-    /// Empties this copy of `source`, so that it continues where the disk of `source` begins.
+    /// Empties this copy and restarts it at the local log start offset of `source`.
     pub(in crate::storage) fn begin_as_copy_of(&self, source: &Log) -> Result<(), StorageError> {
         let (start, local_start, epochs, snapshot) = {
             let mut writer = source.open_writer()?;

@@ -1,6 +1,6 @@
-//! Keeps the committed records that a follower is about to cut; see [`CutRecords`].
+//! Quarantines committed records before a follower truncates them; see [`CutRecords`].
 //!
-//! Invariant: they are durable before the log changes. If they cannot be kept, it is not cut.
+//! Invariant: the log is truncated only after the quarantined copy is durable.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,17 +12,15 @@ use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::{LOG_SUFFIX, Segment, segment_path};
 
-/// The end of a segment, from a position on.
 struct Piece {
     segment: Arc<Segment>,
     position: u64,
-    /// The truncation deletes the file and nothing writes to it, so a second name keeps it.
+    /// The truncation deletes the whole file, so a hard link preserves it.
     is_linked: bool,
 }
 
 impl Log {
-    /// As [`Log::truncate_to`]. If records below the high watermark go, all that is cut is first set
-    /// aside, beside the partition's directory.
+    /// Like [`Log::truncate_to`], but first quarantines the tail if it has committed records.
     #[doc(hidden)]
     pub fn truncate_keeping_committed(&self, offset: i64) -> Result<bool, StorageError> {
         let offset = self.note(self.before_gap(offset))?;

@@ -53,10 +53,10 @@ impl Log {
         between: impl FnOnce() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let (base_offset, mut paths) = (segment.base_offset(), Vec::new());
-        // An earlier segment at this offset loses its names to this one.
+        // This segment's files overwrite those of an earlier deleted one at the same offset.
         for earlier in writer.deleted.extract_if(.., |earlier| earlier.base_offset == base_offset) {
             earlier.segment.upgrade().map_or(Ok(()), |segment| segment.pin_files())?;
-            // Loading tells by this file whether the deletion of the index is still to come.
+            // The loader uses this file to detect a pending index deletion.
             fs::remove_file(&segment_path(&self.dir(), base_offset, INDEX_SUFFIX, DELETED_SUFFIX))?;
             paths.extend(earlier.paths);
         }
@@ -87,7 +87,7 @@ impl Log {
     pub fn remove_deleted_files(&self) -> Result<(), StorageError> {
         let now_ms = self.clock.monotonic_ms();
         if self.writer().deleted.iter().any(|deleted| deleted.due_ms <= now_ms) {
-            // An index that got its name back after its log has gone would look like a loss.
+            // After a crash, an index without its `.log` file would look like a lost segment.
             fs::sync_path(&self.dir()).inspect_err(|_| self.chores.note_deletion(now_ms))?;
         }
         loop {

@@ -33,8 +33,7 @@ impl Log {
         Ok(())
     }
 
-    /// Returns whether `partition.metadata`, or an epoch that has records, is not durable yet. An
-    /// epoch without records can wait.
+    /// Returns whether `partition.metadata`, or an epoch with records, is not durable yet.
     pub(super) fn identity_is_unwritten(&self) -> bool {
         let epochs = self.epochs();
         let has_records = || epochs.latest().is_some_and(|(_, start_offset)| start_offset < self.log_end_offset());
@@ -50,7 +49,6 @@ impl Log {
         self.topic_id_is_unsynced().then(|| self.topic_id_path())
     }
 
-    /// Notes that the file from [`Log::unsynced_topic_id`] is synced.
     pub(in crate::storage) fn topic_id_is_synced(&self) {
         *self.topic_id_is_unsynced() = false;
     }
@@ -82,7 +80,7 @@ impl Log {
         self.sync(i64::MAX, &snapshots)
     }
 
-    /// Syncs the log's identity and its records at the same time.
+    /// Syncs the topic id, the leader epochs and the records concurrently.
     pub(super) fn sync(&self, limit: i64, snapshots: &[PathBuf]) -> Result<(), StorageError> {
         snapshots.iter().try_for_each(|path| fs::sync_path(path))?;
         let has_new_names = !snapshots.is_empty();
@@ -114,8 +112,7 @@ impl Log {
         };
         let mut indexes_are_complete = true;
         for segment in &unflushed {
-            // A segment's transaction index is created with its first aborted transaction, long
-            // after the other files.
+            // The transaction index is created late, with the first aborted transaction.
             has_new_names |= segment.base_offset() >= before.recovery_point || segment.take_has_new_name();
             let flush = || if self.records_count_when_flushed { segment.flush_records() } else { segment.flush() };
             let flushed = self.dir_health.flushes.time(flush);
@@ -156,7 +153,6 @@ impl Log {
         self.floor_segment(self.recovery_point()).map_or(Ok(()), |segment| tail.advance(&self.dir(), segment.base_offset()))
     }
 
-    /// Brings the list of transaction indexes up to date.
     pub(super) fn list_txn_indexes(&self) -> Result<(), StorageError> {
         let mut list = self.txn_indexes.lock();
         list.update(&self.dir(), self.all_segments().iter().map(|segment| (segment.base_offset(), segment.aborted_count())))
@@ -167,8 +163,7 @@ impl Log {
         self.offsets().last_flush_time_ms
     }
 
-    /// Removes the padding from a log without appends since the last call. Returns whether there is
-    /// padding left.
+    /// Trims the padding if the log was idle since the last call. Returns whether any remains.
     pub(in crate::storage) fn remove_idle_padding(&self) -> Result<bool, StorageError> {
         let _writer = self.open_writer()?;
         self.note(self.active().remove_idle_padding())

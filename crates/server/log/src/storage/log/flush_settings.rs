@@ -1,4 +1,4 @@
-//! Does what `flush.messages` and `flush.ms` ask for. Sources: `UnifiedLog.append`,
+//! Implements `flush.messages` and `flush.ms`. Sources: `UnifiedLog.append`,
 //! `LogManager.flushDirtyLogs`.
 //!
 //! A sync is *due* while at least `flush.messages` records are not synced. A log without a
@@ -28,14 +28,14 @@ const NEVER: i64 = i64::MAX;
 
 /// Syncs a log on another thread. The log calls it while it holds locks, so it must not wait.
 pub trait Syncer: Send + Sync {
-    /// Has [`Log::sync_if_due`] called soon.
+    /// Schedules a call of [`Log::sync_if_due`].
     fn sync_soon(&self);
 
-    /// Has [`Log::flush`] called after at most this many milliseconds.
+    /// Schedules a call of [`Log::flush`] within `delay_ms`.
     fn flush_within(&self, delay_ms: u64);
 }
 
-/// How far a log's records are synced, and who syncs the others.
+/// A log's synced offset and its background syncer.
 pub(super) struct Syncs {
     /// A copy of the config, which every move of the high watermark reads.
     flush_messages: AtomicI64,
@@ -45,12 +45,11 @@ pub(super) struct Syncs {
 #[derive(Clone)]
 struct State {
     syncer: Option<Arc<dyn Syncer>>,
-    /// The number of the log's truncations for which the following fields hold.
+    /// The truncation count at which the following fields are valid.
     truncations: u64,
     /// The records below this offset are synced.
     end_offset: i64,
-    /// The names that lead to the segments up to this base offset are synced. None before the first
-    /// sync of this process, which cannot know what the last one left unsynced.
+    /// Directory entries are synced up to this base offset. `None` until the first sync.
     named_to: Option<i64>,
 }
 
@@ -69,7 +68,6 @@ impl Syncs {
     }
 }
 
-/// Returns whether the config asks for syncs at all.
 pub(super) fn asks_for_syncs(config: &LogConfig) -> bool {
     config.flush_messages != NEVER || config.flush_ms != NEVER
 }
@@ -84,7 +82,7 @@ impl Log {
     /// Leaves the syncs that the flush settings ask for to `syncer`.
     #[doc(hidden)]
     pub fn sync_by(&self, syncer: Arc<dyn Syncer>) {
-        // No append is between its own sync and its end then.
+        // The lock excludes appends that are syncing inline.
         let _writer = self.writer();
         self.syncs.state().syncer = Some(Arc::clone(&syncer));
         self.ask(&*syncer, &self.config());
@@ -112,7 +110,7 @@ impl Log {
         if self.is_sync_due() {
             syncer.sync_soon();
         }
-        // With `flush.messages=1` no record waits for the time.
+        // With `flush.messages=1`, the `flush.ms` timer is unnecessary.
         if config.flush_ms != NEVER && config.flush_messages > 1 && self.is_dirty() {
             syncer.flush_within(config.flush_ms.max(0).cast_unsigned());
         }
@@ -151,7 +149,7 @@ impl Log {
     fn committable(&self, offset: i64) -> i64 {
         match (self.synced_end_if_due(), self.syncs.syncer()) {
             (Some(synced_end), Some(syncer)) if synced_end < offset => {
-                // Usually an append has asked already, but not after a truncation.
+                // An append has usually requested the sync already, except after a truncation.
                 syncer.sync_soon();
                 synced_end
             }
@@ -166,7 +164,7 @@ impl Log {
         if self.is_sync_due() { self.sync_records() } else { Ok(()) }
     }
 
-    /// Makes the records durable, and all that a start needs to find them.
+    /// Syncs the records and everything that startup needs to find them.
     pub(super) fn sync_records(&self) -> Result<(), StorageError> {
         let (known, segments, end_offset) = {
             // Under this lock no truncation and no roll is half done.
@@ -199,7 +197,7 @@ impl Log {
             Some(_) => fs::sync_dir(&self.dir())?,
             None => {
                 let dir = self.dir();
-                // Apache Kafka sets a partition without its topic's id aside.
+                // Apache Kafka treats a partition without a topic id as stray.
                 fs::sync_path(&dir.join(PARTITION_METADATA))?;
                 fs::sync_dir(&dir)?;
                 dir.parent().filter(|parent| !parent.as_os_str().is_empty()).map_or(Ok(()), fs::sync_dir)?;

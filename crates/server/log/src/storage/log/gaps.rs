@@ -15,7 +15,7 @@ impl Log {
         (!self.may_be_compacted() && gap.end > self.log_start_offset() && gap.end < self.log_end_offset()).then_some(gap)
     }
 
-    /// Returns whether a read from `offset` would pass over a gap whose records the store may have.
+    /// Returns whether a read from `offset` would skip a gap that remote storage may cover.
     #[doc(hidden)]
     pub fn is_in_unchecked_gap(&self, offset: i64) -> bool {
         if !self.has_unchecked_gaps() || self.config().cleanup_policy.compact {

@@ -1,8 +1,8 @@
-//! Which segments of a tiered log leave the disk. Source: `UnifiedLog.deletableSegments`.
+//! Local retention of tiered logs. Source: `UnifiedLog.deletableSegments`.
 //!
-//! Invariant: only segments go that are uploaded and were found in this node's store. The log start stays.
-//! Invariant: the producer snapshot at the new local start is durable first, because nothing else on
-//! the disk says which transactions are open there.
+//! Invariant: only segments confirmed in remote storage are deleted. The log start is unchanged.
+//! Invariant: the producer snapshot at the new local start is synced first, because it is the only
+//! local record of the transactions open there.
 
 use std::sync::Arc;
 
@@ -26,8 +26,7 @@ impl Log {
         Ok(count)
     }
 
-    /// Returns the last offset of the uploaded segments that only wait for [`Log::confirm_remote`]
-    /// to leave the disk.
+    /// Returns the last offset whose local deletion only awaits [`Log::confirm_remote`].
     #[doc(hidden)]
     pub fn unconfirmed_due(&self) -> Option<i64> {
         let (tier, segments) = (self.tier_config()?, self.all_segments());
@@ -36,8 +35,8 @@ impl Log {
         Some(segments[count].base_offset() - 1).filter(|&last| count > 0 && last > self.confirmed_offset())
     }
 
-    /// Has the segments up to the last damaged one that is uploaded leave the disk, so that readers get
-    /// those records from the store. Returns whether there is one.
+    /// Deletes local segments through the last corrupt one that is uploaded, so that reads use
+    /// remote storage. Returns whether there is such a segment.
     #[doc(hidden)]
     pub fn shed_uploaded_damage(&self) -> bool {
         let segments = self.all_segments();
@@ -51,7 +50,7 @@ impl Log {
         is_uploaded
     }
 
-    /// Deletes the segments that end by `offset` from the disk. The caller knows that they are uploaded.
+    /// Deletes the local segments that end by `offset`. They must be uploaded.
     #[doc(hidden)]
     pub fn shed_before(&self, offset: i64) -> Result<(), StorageError> {
         let mut writer = self.open_writer()?;
@@ -60,8 +59,7 @@ impl Log {
         self.note_unless_full(self.delete_locally(&mut writer, &segments, count))
     }
 
-    /// Returns how many of the first segments should leave the disk. It looks at the uploaded ones and
-    /// at one more.
+    /// Counts the leading segments past local retention, among the uploaded ones plus one.
     fn count_due(&self, segments: &[Arc<Segment>], tier: &TierConfig) -> Result<usize, StorageError> {
         let uploaded = self.count_uploaded(segments, i64::MAX);
         let mut surplus = u64::try_from(tier.local_retention_bytes).map_or(0, |limit| self.size_bytes().saturating_sub(limit));
@@ -89,7 +87,7 @@ impl Log {
             return Ok(false);
         }
         let (now_ms, timestamp) = (self.clock.now_ms(), segment.largest_timestamp()?);
-        // One record from the future must not keep all later segments on the disk.
+        // A future timestamp must not block the deletion of all later segments.
         let written_ms = if timestamp > now_ms && segment.is_created() { fs::modified_ms(segment.path())? } else { timestamp };
         Ok(now_ms.saturating_sub(written_ms) > limit_ms)
     }

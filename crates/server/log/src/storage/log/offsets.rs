@@ -4,7 +4,7 @@
 use super::{Log, Writer};
 use crate::storage::errors::StorageError;
 
-/// An offset and its place in the log.
+/// An offset with its segment and byte position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OffsetMetadata {
     pub(super) offset: i64,
@@ -23,11 +23,9 @@ pub(super) struct Offsets {
     pub(super) first_unstable: Option<OffsetMetadata>,
     pub(super) recovery_point: i64,
     pub(super) last_flush_time_ms: u64,
-    /// The number of truncations, so that a flush that overlaps one does not move the recovery
-    /// point.
+    /// The truncation count, so that a concurrent flush does not move the recovery point.
     pub(super) truncations: u64,
-    /// The number of segment replacements by compaction, so that a read that overlaps one does not
-    /// trust its positions.
+    /// The compaction swap count, so that a concurrent read can detect stale positions.
     pub(super) swaps: u64,
 }
 
@@ -41,7 +39,7 @@ impl Offsets {
 }
 
 impl Log {
-    /// Returns the place of an offset; for an offset beyond the log, the place of the log's end.
+    /// Returns the position of an offset, or of the log end if the offset is beyond it.
     pub(super) fn resolve(&self, offset: i64) -> Result<OffsetMetadata, StorageError> {
         let log_end = self.offsets().log_end;
         if offset >= log_end.offset {
@@ -95,14 +93,14 @@ impl Log {
     /// checkpoint.
     pub fn update_high_watermark(&self, offset: i64) {
         let mut writer = self.writer();
-        // What has left the disk was committed.
+        // Records before the first local segment are committed.
         self.set_high_watermark(&mut writer, offset.max(self.first_segment_base_offset()));
     }
 
     pub(super) fn set_high_watermark(&self, writer: &mut Writer, offset: i64) -> bool {
         let before = self.high_watermark();
         let offset = offset.max(self.log_start_offset());
-        // If the place cannot be read now, a later read finds it or fails.
+        // If the position cannot be read now, a later read finds it or fails.
         let Ok(high_watermark) = self.note(self.resolve(offset)) else { return false };
         self.offsets().high_watermark = high_watermark;
         if high_watermark.offset != before {

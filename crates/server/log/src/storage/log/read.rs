@@ -1,8 +1,8 @@
 //! Reads by offset and by timestamp. Sources: `UnifiedLog.read`,
 //! `UnifiedLog.fetchOffsetByTimestamp`.
 //!
-//! Invariant: a read of an open log takes no writer lock, so reads run in parallel with an append.
-//! Invariant: a read never passes over damage, and returns none that is known.
+//! Invariant: reads of an open log take no writer lock, so they run concurrently with appends.
+//! Invariant: a read never skips corrupt data, and never returns data known to be corrupt.
 //!
 //! Differs: Kafka sends what the file holds. Here a read verifies its batches first, unless they are
 //! fresh: in the active segment, and written by this process in the last minutes. Those were verified
@@ -74,7 +74,6 @@ pub const EARLIEST_LOCAL_TIMESTAMP: i64 = -4;
 pub const LATEST_TIERED_TIMESTAMP: i64 = -5;
 pub const EARLIEST_PENDING_UPLOAD_TIMESTAMP: i64 = -6;
 
-/// What a reader asks for.
 #[derive(Clone, Copy)]
 struct Wanted {
     fetch_offset: i64,
@@ -83,8 +82,7 @@ struct Wanted {
     trusts_fresh: bool,
 }
 
-/// Verifies `len` bytes from the batch `start` on, and returns how many of them come before any
-/// damage. Fails if none do.
+/// Verifies `len` bytes from `start`. Returns the intact length, or fails if that is 0.
 fn sound_len(segment: &Segment, start: Position, fetch_offset: i64, len: usize) -> Result<usize, StorageError> {
     let from = Boundary { position: start.position, offset: start.base_offset.min(fetch_offset).max(segment.base_offset()) };
     let until = start.position + len as u64;
@@ -174,7 +172,7 @@ impl Log {
             return Ok(info);
         }
         self.dir_health.check()?;
-        // A replica that asks for committed records is making a copy, or has refused these batches.
+        // A replica that fetches committed records is rebuilding, or has rejected these batches.
         wanted.trusts_fresh &= isolation != FetchIsolation::LogEnd || fetch_offset >= offsets.high_watermark.offset;
         let is_on_disk = self.reading(|| self.read_below(wanted, max, offsets.log_end.segment_base_offset, &mut info))?;
         if !is_on_disk && fetch_offset >= self.log_start_offset() {
@@ -183,7 +181,7 @@ impl Log {
         Ok(info)
     }
 
-    /// Runs a read, and runs it again if it met the rename of the log's directory.
+    /// Runs a read, and retries it if the log's directory was renamed concurrently.
     pub(super) fn reading<T>(&self, mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
         match read() {
             Err(_) if self.closed.load(Ordering::Acquire) => {
@@ -195,7 +193,7 @@ impl Log {
         }
     }
 
-    /// Returns false if the records at the fetch offset have left the disk.
+    /// Returns false if the records at the fetch offset are no longer local.
     fn read_below(&self, wanted: Wanted, max: OffsetMetadata, active_base_offset: i64, info: &mut ReadInfo) -> Result<bool, StorageError> {
         let Wanted { fetch_offset, max_bytes, min_one_message, trusts_fresh } = wanted;
         let mut candidate = self.floor_segment(fetch_offset);
@@ -212,7 +210,7 @@ impl Log {
             let Some(start) = segment.translate_offset(fetch_offset, end)? else {
                 candidate = self.higher_segment(base_offset);
                 if self.first_segment_base_offset() > base_offset {
-                    // Its successors may have gone with it, and the reader must not pass over them.
+                    // Later segments may have been deleted too, and the reader must not skip them.
                     return Ok(false);
                 }
                 continue;
@@ -232,7 +230,8 @@ impl Log {
                 let next_segment = || self.higher_segment(base_offset).map(|next| next.base_offset());
                 let upper_bound = segment.offset_after_position(start.position + len as u64)?.or_else(next_segment).unwrap_or(max.offset);
                 *aborted = self.collect_aborted(segment, fetch_offset, upper_bound.min(max.offset))?;
-                // A deletion may have taken the index with the abort of one of these records.
+                // A concurrent deletion may have removed a transaction index that these records
+                // need.
                 if base_offset != active_base_offset && self.first_segment_base_offset() > base_offset {
                     info.records = Records::default();
                     return Ok(false);

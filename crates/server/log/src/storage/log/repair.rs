@@ -25,23 +25,23 @@ const WRITE_TEST_FILE: &str = "write-test.deleted";
 
 /// Another replica of the partition.
 pub trait Source: std::fmt::Display {
-    /// Returns its committed batches from the one that holds `offset` on, unverified, or why not.
+    /// Returns the replica's committed batches from `offset` on, unverified.
     fn read(&self, offset: i64) -> Result<Bytes, String>;
     fn is_in_sync(&self) -> bool;
     /// Returns whether its last read has failed because of its own disk.
     fn is_damaged(&self) -> bool;
 }
 
-/// Why damage is still there.
+/// Why a repair failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// Only a new copy of the whole log can repair it.
     #[error("the other replicas' batches do not fit in its place")]
     NeedsRebuild,
-    /// The other replicas cannot give the batches now.
+    /// No other replica can supply the batches now.
     #[error("{0}")]
     NoSource(String),
-    /// This replica cannot take them now.
+    /// The repair failed locally.
     #[error("{0}")]
     Failed(String),
 }
@@ -52,8 +52,8 @@ impl From<StorageError> for RepairError {
     }
 }
 
-/// Returns one or more sound batches from `offset` on, from the first of `sources` that has them. They
-/// end at the first for which `is_wanted` is false; the result is empty if that is the first of all.
+/// Returns intact batches from `offset` on, from the first source that has them. Stops before the
+/// first batch that fails `is_wanted`, so the result may be empty.
 pub(in crate::storage) fn sound_batches(
     log: &Log,
     sources: &[&dyn Source],
@@ -78,7 +78,7 @@ pub(in crate::storage) fn sound_batches(
             next_offset = Some(header.next_offset());
             sound.push((header, bytes.slice_ref(batch.bytes())));
         }
-        if sound.is_empty() { Err(format!("has no sound, committed batch at offset {offset}")) } else { Ok(sound) }
+        if sound.is_empty() { Err(format!("has no intact committed batch at offset {offset}")) } else { Ok(sound) }
     };
     let mut refusals = Vec::new();
     for source in sources {
@@ -91,7 +91,7 @@ pub(in crate::storage) fn sound_batches(
 }
 
 impl Log {
-    /// Returns the damage that is known in this log, but for that in deleted records.
+    /// Returns the known corrupt ranges, except those in deleted records.
     #[doc(hidden)]
     pub fn damage(&self) -> Vec<Damage> {
         let damaged: Vec<Arc<Segment>> = self.segments().values().filter(|segment| segment.is_damaged()).cloned().collect();
@@ -109,20 +109,19 @@ impl Log {
         self.cleaning.is_uncleanable() || self.has_damage()
     }
 
-    /// Has reads verify the bytes that were there at the last call.
+    /// Makes reads verify all bytes that were written before the previous call.
     #[doc(hidden)]
     pub fn age(&self) {
         self.active().age();
     }
 
-    /// Returns whether `source` has a sound batch of this log at `offset`.
+    /// Returns whether `source` has an intact batch of this log at `offset`.
     #[doc(hidden)]
     pub fn can_read_from(&self, source: &dyn Source, offset: i64) -> bool {
         sound_batches(self, &[source], offset, |_| true).is_ok()
     }
 
-    /// Reads the blocks again that the disk could not read, because the error may have been transient.
-    /// If some still fail, it takes the directory offline unless that can be written to.
+    /// Retries unreadable blocks. If some still fail, a test write checks for a dead disk.
     #[doc(hidden)]
     pub fn retry_bad_blocks(&self) {
         let segments: Vec<Arc<Segment>> = self.all_segments().into_iter().filter(|segment| segment.has_bad_blocks()).collect();
@@ -139,8 +138,7 @@ impl Log {
         }
     }
 
-    /// Takes the directory offline if a write fails. This tells a dead disk from a bad block even if
-    /// nothing is appended.
+    /// Writes a test file, and takes the directory offline if that fails.
     pub(in crate::storage) fn test_write(&self) {
         let path = self.dir().join(WRITE_TEST_FILE);
         let written = fs::write_synced(&path, b"test").and(fs::remove_file(&path));
@@ -149,8 +147,9 @@ impl Log {
         }
     }
 
-    /// Sets the damaged bytes aside, and writes the batches of `sources` in their place. Returns the damage
-    /// that it has repaired: all in a segment with bad blocks, and none if `damage` is gone already.
+    /// Quarantines the damaged bytes, and writes the batches of `sources` in their place. Returns
+    /// the damage that it has repaired: all in a segment with bad blocks, and none if `damage` is
+    /// gone already.
     #[doc(hidden)]
     pub fn repair(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<Damage>, RepairError> {
         let segment = self.segments().get(&damage.segment_base_offset).cloned().ok_or_else(has_changed)?;
@@ -175,8 +174,9 @@ impl Log {
         Ok(repaired)
     }
 
-    /// Writes the segment's sound batches and those of `sources` to `path`, and makes that its file. It
-    /// needs a source for every damaged range, because the old file's errors may be transient.
+    /// Writes the segment's intact batches and those of `sources` to `path`, and makes that its
+    /// file. It needs a source for every damaged range, because the old file's errors may be
+    /// transient.
     fn repair_in_new_file(&self, segment: &Arc<Segment>, sources: &[&dyn Source], path: &Path) -> Result<Vec<Damage>, RepairError> {
         let replacements = |damage: &[Damage]| match damage.iter().map(Damage::len).sum::<u64>() {
             ..=MOST_BYTES => damage.iter().map(|damage| self.replacement(damage, sources)).collect::<Result<Vec<_>, _>>(),

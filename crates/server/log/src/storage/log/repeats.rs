@@ -1,9 +1,8 @@
-//! Recognises a repeated batch that the state of its producer no longer contains.
+//! Detects duplicate batches that are no longer in the producer state.
 //!
-//! A producer may repeat its last five batches, but a snapshot holds only the last one. After a
-//! clean stop or a truncation Kafka therefore refuses the other four, and the producer writes them
-//! again under a new epoch. Here the log is searched before such a refusal, and compaction keeps the
-//! headers for that search.
+//! A producer may retry its last five batches, but a snapshot holds only the last. After a clean
+//! stop or truncation, Kafka rejects the other four, and they are duplicated under a new epoch.
+//! Here the log is searched before rejecting, and compaction keeps the headers for that.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,8 +16,7 @@ use crate::storage::segment::Segment;
 const MAX_SEARCHED_BYTES: usize = 32 << 20;
 
 impl Log {
-    /// Returns the offset of the oldest batch that each producer may repeat. `segments` are searched for
-    /// those that its state has forgotten.
+    /// Returns the oldest offset that each producer may retry, searching `segments` if needed.
     pub(in crate::storage) fn repeatable_from(&self, segments: &[Arc<Segment>]) -> Result<BTreeMap<i64, i64>, StorageError> {
         let mut oldest = self.writer().producers.oldest_batches();
         for segment in segments.iter().rev() {
@@ -42,7 +40,7 @@ impl Log {
         Ok(oldest.into_iter().map(|(id, (offset, _))| (id, offset)).collect())
     }
 
-    /// Returns where a batch that its producer's state refuses is in the log already.
+    /// Searches the log for a duplicate of a batch that the producer state rejects.
     #[cold]
     pub(super) fn find_forgotten(&self, writer: &Writer, batch: &ProducerBatch) -> Result<Option<BatchMetadata>, StorageError> {
         let Some(mut end) = writer.producers.forgotten_before(batch) else { return Ok(None) };

@@ -48,8 +48,8 @@ impl Log {
         if active.read_next_offset()? == base_offset {
             self.unsynced_tail().cover_after(&dir, active.base_offset())?;
         } else {
-            // The gap is too wide for a segment, or a truncation ended in it. Nothing would tell it
-            // from a hole, so there must be no hole.
+            // This gap (wider than a segment, or left by a truncation) would look like lost data to
+            // recovery, so sync everything before it.
             self.flush_segments(writer)?;
             self.unsynced_tail().set(&dir, base_offset)?;
         }
@@ -76,7 +76,7 @@ impl Log {
         if !was_synced {
             active.flush()?;
         }
-        // The flush after this roll finds nothing to do, so it would leave the mark behind.
+        // No flush follows this roll, so advance the unsynced-tail marker here.
         self.unsynced_tail().advance(&dir, base_offset)
     }
 }

@@ -6,8 +6,8 @@
 //!                          |------------------------ disk ---------------|
 //! ```
 //!
-//! A log is loaded before its topic's config is certain. So it opens like any other, with its start
-//! at the first segment, but keeps all that says it began earlier. Its first config then decides.
+//! A log is loaded before its topic config is known. It opens as an untiered log, but keeps the
+//! evidence of an earlier start until the first config arrives.
 //!
 //! Invariant: the leader epochs reach back to the log start, unless their file was lost.
 //! Invariant: the highest remote offset is unknown after each truncation.
@@ -69,14 +69,14 @@ pub struct History {
 }
 
 impl History {
-    /// Returns whether all records that only the store has have an epoch here. If not, a remote
-    /// segment before the first epoch may well belong to this log.
+    /// Returns whether the epochs cover all remote-only records. If not, a remote segment before
+    /// the first epoch may still belong to this log.
     pub fn is_complete(&self) -> bool {
         self.log_start_offset == self.local_log_start_offset || self.epochs.first().is_some_and(|first| first.1 <= self.log_start_offset)
     }
 }
 
-/// Allocated only for a log that is or may be tiered. The lock is a leaf.
+/// The tiering state, allocated on demand. No other lock is taken while it is held.
 #[derive(Default)]
 pub(super) struct Tier(OnceLock<Box<Mutex<State>>>);
 
@@ -86,11 +86,11 @@ struct State {
     /// Where a loaded log starts if it turns out to be tiered.
     earlier_start: Option<i64>,
     signs: Signs,
-    /// The highest remote offset, and the number of the log's truncations for which it holds.
+    /// The highest remote offset, and the truncation count at which it is valid.
     highest_remote: Option<(i64, u64)>,
-    /// Likewise the last offset that was found in this node's store.
+    /// The last offset confirmed in remote storage, with its truncation count.
     confirmed: Option<(i64, u64)>,
-    /// No replica can repair the log, so damaged segments leave the disk once they are uploaded.
+    /// No replica can repair the log, so corrupt segments are deleted locally once uploaded.
     sheds_damage: bool,
     is_frozen: bool,
     /// The gaps between the local segments were compared with the store.
@@ -122,7 +122,7 @@ impl Tier {
         self.lock().sheds_damage = sheds_damage;
     }
 
-    /// Notes that the log's start has moved, so what loading found no longer counts.
+    /// Discards the start offset found at load time, because the log start has moved.
     pub(super) fn forget_earlier_start(&self) {
         if self.0.get().is_some() {
             self.lock().earlier_start = None;
@@ -170,7 +170,7 @@ impl Log {
                 tracing::warn!("{} is no longer tiered, so it now starts at offset {start}", self.topic_partition);
                 self.chores.note_shortened(&self.topic_partition);
             }
-            // Older epochs would make the next load believe in older records.
+            // Older epochs would make the next load assume that remote records exist.
             self.note(self.epochs().truncate_from_start(start))?;
             if known.signs.was_tiered {
                 self.note(tier_signs::write_tiered(&self.dir(), false))?;
@@ -181,8 +181,7 @@ impl Log {
         Ok(())
     }
 
-    /// Keeps retention, moves and rebuilds away from a tiered log on a node without the store, until
-    /// the log is no longer tiered.
+    /// Blocks retention, moves and rebuilds while the log is tiered but has no remote storage.
     #[doc(hidden)]
     pub fn freeze(&self) {
         self.tier.lock().is_frozen = true;
@@ -243,7 +242,7 @@ impl Log {
         self.tier.lock().has_checked_gaps = true;
     }
 
-    /// Returns the entry for `log-start-offset-checkpoint`, unless the first segment's name says it.
+    /// Returns the log start offset to checkpoint, unless the first segment's name implies it.
     pub(in crate::storage) fn start_to_checkpoint(&self) -> Option<i64> {
         let first_base_offset = self.first_segment_base_offset();
         Some(self.earliest_start()).filter(|start| *start != first_base_offset || self.is_tiered())
@@ -271,20 +270,21 @@ impl Log {
     }
 
     /// Notes that every record of this history from the local start up to `offset` is uploaded.
-    /// Returns false if the log was cut since, or is not tiered.
+    /// Returns false if the log was truncated since, or is not tiered.
     #[doc(hidden)]
     pub fn set_highest_remote_offset(&self, of: &History, offset: Option<i64>) -> bool {
         let (offsets, mut tier) = (self.offsets(), self.tier.lock());
         let holds = tier.config.is_some() && of.truncations == offsets.truncations;
         if holds {
-            // What this replica appends later may be of another history.
+            // Later appends may diverge from the remote segments.
             tier.highest_remote = offset.map(|offset| (offset.min(of.log_end_offset - 1), of.truncations));
         }
         holds
     }
 
-    /// Notes that the uploads up to the offset `through` were found in this node's store, which lets
-    /// local retention delete them. Returns false if the log was cut since, or is not tiered.
+    /// Notes that the uploads up to the offset `through` were found in this node's store, which
+    /// lets local retention delete them. Returns false if the log was truncated since, or is not
+    /// tiered.
     #[doc(hidden)]
     pub fn confirm_remote(&self, of: &History, through: i64) -> bool {
         let (offsets, mut tier) = (self.offsets(), self.tier.lock());
@@ -299,14 +299,14 @@ impl Log {
         self.tier.get().confirmed.filter(|&(_, truncations)| truncations == self.truncations()).map_or(-1, |(offset, _)| offset)
     }
 
-    /// Has the node's tiering look at this log, as it does after a roll.
+    /// Wakes the tiering task for this log, as a roll does.
     pub(in crate::storage) fn wake_tier(&self) {
         if self.is_tiered() {
             self.chores.note_roll(&self.topic_partition);
         }
     }
 
-    /// Takes over the tiering of the log of which this one is a whole copy.
+    /// Inherits the tiering state of the log that this copy replaces.
     pub(in crate::storage) fn continue_tier_of(&self, other: &Log) -> Result<(), StorageError> {
         if let Some(config) = other.tier_config() {
             self.set_tier_config(Some(config))?;

@@ -1,5 +1,4 @@
-//! Moves the ends of the log inwards: truncation at the end, a new log start offset at the
-//! beginning. Source: `UnifiedLog.truncateTo`.
+//! Truncates a log's end and advances its start offset. Source: `UnifiedLog.truncateTo`.
 //!
 //! Invariant: a truncation changes the offsets in memory, then the checkpoints, then the files.
 
@@ -68,7 +67,7 @@ impl Log {
         Ok(true)
     }
 
-    /// Cuts the log so that it ends at `offset` at the latest. Returns whether anything was cut.
+    /// Truncates the log to end at or before `offset`. Returns whether anything was removed.
     pub fn truncate_to(&self, offset: i64) -> Result<bool, StorageError> {
         let mut writer = self.open_writer()?;
         self.check_not_negative(offset)?;
@@ -91,8 +90,8 @@ impl Log {
         }
         let first = self.segments().keys().next().copied().unwrap_or(0);
         if first > offset {
-            // Nothing here knows the producers in the middle of remote records. So a tiered log goes back
-            // to its start, from where its follower rebuilds it.
+            // The producer state is unknown within remote records, so a tiered log resets to its
+            // start and the follower rebuilds it.
             self.start_at(writer, offset.min(self.log_start_offset()))?;
             return Ok(true);
         }
@@ -100,7 +99,7 @@ impl Log {
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log");
         self.cleaning.on_truncated(offset);
         let active = self.floor_segment(offset).expect("the first segment does not begin after the offset");
-        // Lower the high watermark first, so that readers do not follow it beyond the cut.
+        // Lower the high watermark first, so that readers stay out of the truncated range.
         let log_end = {
             let end = active.position_of(offset)?.unwrap_or(active.size_bytes());
             OffsetMetadata { offset, segment_base_offset: active.base_offset(), position: end }
@@ -120,15 +119,13 @@ impl Log {
         self.dir_health.checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, offset)?;
         self.delete_files(writer, later.into_values().rev())?;
         active.truncate_to(offset, self.clock.now_ms())?;
-        // Synced now, because a later flush that ends below the cut would find nothing to do, and a
-        // crash could bring back the records that were cut.
+        // Sync now: a later flush may be a no-op, and a crash could undo the truncation.
         active.flush()?;
         self.list_txn_indexes()?;
         self.epochs().truncate_from_end(offset)?;
         let segments = self.segments().clone();
         loader::rebuild_producer_state(&mut writer.producers, &segments, self.log_start_offset(), offset, self.clock.now_ms(), false)?;
-        // A snapshot of the records that were cut must not come back either, because recovery would
-        // apply it to the records that replaced them.
+        // A stale producer snapshot must not survive a crash, or recovery would apply it.
         fs::sync_dir(&self.dir())?;
         // The scan also found markers that had been replicated before; they need not wait for the
         // high watermark again.
@@ -138,8 +135,7 @@ impl Log {
         Ok(true)
     }
 
-    /// Returns `offset`, or the first offset of the damage that it lies in. Damaged bytes can only be
-    /// cut as a whole, and a log that then ended at `offset` would have a hole.
+    /// Rounds `offset` down to the start of its corrupt range, which can only be removed whole.
     fn before_damage(&self, offset: i64) -> Result<i64, StorageError> {
         let found = self.floor_segment(offset).map(|segment| segment.find(offset, segment.size_bytes())).transpose()?;
         Ok(if let Some(Found::Damage(damage)) = found { damage.offsets.start.min(offset) } else { offset })

@@ -1,4 +1,4 @@
-//! Gives an upload what it needs of a segment. Source: `RemoteLogManager.copyLogSegment`.
+//! Prepares a segment for upload. Source: `RemoteLogManager.copyLogSegment`.
 //!
 //! Differs: Kafka uploads the files as they are. The store's copy will be the only one, so here the
 //! batches and the producer snapshot are verified first. The segment is also synced, so that a power
@@ -28,14 +28,14 @@ pub struct LocalSegment {
     pub is_active: bool,
 }
 
-/// A closed segment with all that goes into the store beside it.
+/// A closed segment with the indexes and state that are uploaded with it.
 #[derive(Debug)]
 pub struct SegmentUpload {
     pub base_offset: i64,
     /// The offset before the next segment.
     pub end_offset: i64,
     pub largest_timestamp: i64,
-    /// It stays readable when the segment is deleted or moved. Others share it, so read by position.
+    /// A shared handle (use positional reads) that survives deletion or a move.
     pub file: Arc<File>,
     pub path: PathBuf,
     pub size_bytes: u64,
@@ -96,7 +96,7 @@ impl Log {
             segment.verify(segment.start(), size_bytes)?;
         }
         if segment.is_damaged() {
-            // Nobody repairs damage in deleted records, but more may follow it.
+            // Corruption in deleted records is not repaired, so scan past it for more.
             segment.survey(base_offset, u64::MAX)?;
             if let Some(damage) = segment.damage().into_iter().find(|damage| damage.offsets.end > self.log_start_offset()) {
                 return Err(damage.into());

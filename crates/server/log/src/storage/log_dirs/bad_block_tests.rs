@@ -1,4 +1,4 @@
-//! Tests of blocks that the disk cannot read: they are damage of one file, and the directory stays online.
+//! Tests that unreadable blocks affect only one file and leave the directory online.
 
 use std::io::ErrorKind;
 

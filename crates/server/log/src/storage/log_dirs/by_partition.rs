@@ -8,7 +8,6 @@ use ottla_wire::common::topic_partition::TopicPartition;
 
 use crate::storage::log::Log;
 
-/// A log and its directory.
 #[derive(Clone)]
 pub(super) struct Hosted {
     /// The index of the directory.
@@ -44,7 +43,6 @@ impl LogsByPartition {
         *self.counts.get_mut(&hosted.dir).expect("each log was counted when it came") -= 1;
     }
 
-    /// Returns the number of logs in the directory with this index.
     pub(super) fn count_in(&self, dir: usize) -> usize {
         self.counts.get(&dir).copied().unwrap_or(0)
     }

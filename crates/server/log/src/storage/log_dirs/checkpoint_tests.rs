@@ -1,4 +1,4 @@
-//! Tests that no checkpoint keeps an entry that the log has taken back.
+//! Tests that checkpoints never keep offsets that the log has truncated.
 
 use super::tests::{Node, tp};
 use super::*;

@@ -50,18 +50,18 @@ pub(super) fn begin_loading(dir: &Dir) -> Result<(), StorageError> {
 }
 
 impl LogDirs {
-    /// Puts the files back, unless loading has repaired something, which may not be synced.
+    /// Restores the clean-shutdown files, unless loading made repairs that may be unsynced.
     pub(super) fn end_loading(&self) {
         if self.options.progress.now().segments_recovered > 0 {
             return;
         }
         for dir in self.dirs.iter().filter(|dir| dir.had_clean_shutdown && dir.health.is_online()) {
-            // Either name is right if the rename fails or a power cut takes it back.
+            // Either name is safe if the rename fails or is lost in a power failure.
             let _ = fs::rename_unsynced(&dir.path.join(WHILE_LOADING), &dir.path.join(CLEAN_SHUTDOWN_FILE));
         }
     }
 
-    /// Has the broker register as after a crash if a log is gone or lacks records that were synced.
+    /// Treats the last shutdown as unclean if a log is missing or lacks synced records.
     pub(super) fn check_recovery_point(&self, topic_partition: &TopicPartition, recovery_point: i64) {
         let end_offset = self.log(topic_partition).map_or(0, |log| log.log_end_offset());
         if end_offset < recovery_point && !self.has_offline_directory() && self.previous_broker_epoch.swap(-1, Ordering::AcqRel) >= 0 {

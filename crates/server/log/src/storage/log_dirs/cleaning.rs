@@ -35,7 +35,6 @@ pub struct CleanerMetrics {
     pub uncleanable: Vec<(std::path::PathBuf, Vec<TopicPartition>)>,
 }
 
-/// The state that the cleaning threads share.
 pub(super) struct Cleaners {
     config: RwLock<Arc<CleanerConfig>>,
     throttle: Throttle,
@@ -49,7 +48,7 @@ pub(super) struct Cleaners {
 /// The partitions with compaction, so that the cleaners need not ask every log in every round.
 #[derive(Default)]
 struct Compacted {
-    /// The numbers of inserted logs and of changed configs for which the list is complete.
+    /// The log insertion count and config change count at which the list was built.
     as_of: (u64, u64),
     partitions: Vec<TopicPartition>,
 }
@@ -98,7 +97,7 @@ impl LogDirs {
     }
 
     fn clean_filthiest(&self) -> bool {
-        // A thread that chooses reads from the disks, and may never return from one that was given up.
+        // A thread that is selecting a log may be stuck on a hung disk.
         let is_abandoned = self.dirs.iter().any(|dir| dir.health.is_given_up());
         let choosing = (!is_abandoned).then(|| self.cleaners.choosing.lock());
         let Some((hosted, cleanable)) = self.filthiest() else { return false };
@@ -185,7 +184,7 @@ impl LogDirs {
                 round.end_offset > cleanable.first_dirty_offset
             }
             Err(CleanError::Aborted) => {
-                tracing::info!(%topic_partition, "the cleaning of the log was given up");
+                tracing::info!(%topic_partition, "log cleaning was aborted");
                 false
             }
             Err(CleanError::Storage(error)) => {

@@ -1,5 +1,4 @@
-//! Tests of damaged segments: every reader stops at the damage and none passes it, and another replica
-//! repairs it.
+//! Tests that readers stop at corrupt data, and that another replica repairs it.
 
 use std::io::{Seek, SeekFrom, Write};
 
@@ -163,9 +162,9 @@ fn histories_of_damage_in_an_old_segment() {
                 (position, vec![content[position] ^ 1 << random.below(8)])
             }
             1 => (random.below(content.len() as u64) as usize, vec![0; 100 + random.below(400) as usize]),
-            // Whole, valid batches of another place.
+            // Valid batches from a different position.
             2 => (batch, all[random.below(BATCHES as u64 - 3) as usize * batch_bytes..][..batch_bytes * (1 + seed as usize % 3)].to_vec()),
-            // A block of another place, which begins inside a batch.
+            // A block from a different position, starting inside a batch.
             _ => (batch + 30 + random.below(40) as usize, all[random.below(1000) as usize..][..512].to_vec()),
         };
         let spoil = |_: &Path| overwrite(&path, position, &bytes[..bytes.len().min(content.len() - position)]);

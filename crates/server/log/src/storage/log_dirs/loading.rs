@@ -30,7 +30,6 @@ const SAY_EVERY_MS: u64 = 1000;
 /// Returns the config of a topic.
 pub(super) type Configs<'a> = &'a (dyn Fn(&str) -> Arc<LogConfig> + Sync);
 
-/// The content of a directory's checkpoints.
 struct Checkpoints {
     recovery_points: BTreeMap<TopicPartition, i64>,
     log_start_offsets: BTreeMap<TopicPartition, i64>,
@@ -50,7 +49,6 @@ impl Checkpoints {
     }
 }
 
-/// The logs found in a directory.
 type Found = Vec<(PathBuf, TopicPartition)>;
 
 impl LogDirs {

@@ -1,4 +1,4 @@
-//! Tests of moves on a bad day: repeated batches, failed disks, and copies that were left behind.
+//! Tests of moves between log directories with retries, disk failures and abandoned copies.
 
 use std::io::ErrorKind;
 

@@ -46,7 +46,7 @@ pub enum MoveError {
     NoReplica,
     #[error(transparent)]
     LogDirs(#[from] LogDirsError),
-    #[error("the future log cannot take what the current one has: {0}")]
+    #[error("cannot copy the current log to the future log: {0}")]
     Copy(String),
 }
 
@@ -65,7 +65,6 @@ pub struct FutureReplica {
     pub offset_lag: i64,
 }
 
-/// The state of all moves, beside their future logs.
 #[derive(Default)]
 pub(super) struct Moves {
     /// Held while a move begins, copies, ends or is cancelled. Locked before the maps of logs.
@@ -171,7 +170,7 @@ impl LogDirs {
         Ok(true)
     }
 
-    /// Registers `future` and keeps the cleaner away from the log that it copies.
+    /// Registers `future` and pauses compaction of its source log.
     pub(super) fn adopt_future(&self, topic_partition: &TopicPartition, future: Hosted) {
         if let Some(current) = self.log(topic_partition) {
             current.cleaning().pause();
@@ -209,8 +208,7 @@ impl LogDirs {
         dir.health.check().and_then(|()| future.log.set_aside(&path))
     }
 
-    /// Sets aside the copies that have no current log, unless `is_assigned` says that this node
-    /// should have a replica of that partition and topic id.
+    /// Marks future logs without a current log as stray, unless `is_assigned` accepts them.
     #[doc(hidden)]
     pub fn set_abandoned_futures_aside(&self, is_assigned: impl Fn(&TopicPartition, Uuid) -> bool) {
         let _turn = self.moves.turn();
@@ -223,8 +221,8 @@ impl LogDirs {
     }
 
     /// Deals with the copy of a log that is missing and about to be created. If the controller
-    /// knows the copy's `directory`, the copy had caught up, and it becomes the log. Otherwise it is
-    /// set aside, because it would be cut to the length of the new log. Source:
+    /// knows the copy's `directory`, the copy had caught up, and it becomes the log. Otherwise it
+    /// is marked as stray, because it would be truncated to the length of the new log. Source:
     /// `LogManager.recoverAbandonedFutureLogs`.
     pub(super) fn recover_future(
         &self,
@@ -283,8 +281,7 @@ impl LogDirs {
         if future.log_end_offset() > end {
             future.truncate_to(end)?;
         }
-        // A copy that was cut in a gap has no batch, and so no epoch to show that the current log has
-        // since got records there.
+        // A copy truncated into a gap has no epoch that could reveal divergence.
         let is_empty = future.size_bytes() == 0 && future.log_end_offset() > local_start;
         if future.log_end_offset() < local_start || future.log_start_offset() > start || is_empty {
             future.begin_as_copy_of(&current)?;
@@ -296,7 +293,7 @@ impl LogDirs {
             Err(ReadError::Storage(error)) => return Err(error.into()),
         };
         if current.truncations() != truncations {
-            // New records after stale ones would hide from the next step where the logs part.
+            // Appending after stale records would hide the divergence from the next step.
             return Ok(1);
         }
         if !bytes.is_empty() {
@@ -407,8 +404,8 @@ impl LogDirs {
     }
 }
 
-/// Cuts what the copy has and the current log does not. The log of a follower can be truncated during
-/// a move, and then continue with other records. Their leader epochs show where the logs part.
+/// Truncates the future log where its leader epochs diverge from the current log, which a follower
+/// may truncate and rewrite during a move.
 fn cut_diverged(current: &Log, future: &Log) -> Result<(), StorageError> {
     while let Some(epoch) = future.latest_epoch() {
         let latest = current.latest_epoch().map(|latest| (latest, current.log_end_offset()));

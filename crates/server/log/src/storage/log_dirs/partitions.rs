@@ -26,8 +26,7 @@ use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
 
-/// The right to create one partition's log. Other partitions do not wait for it, and it lapses when
-/// the chosen directory fails, because its holder may never return from there.
+/// A per-partition creation lock. It expires if its directory fails, as the holder may hang.
 struct Claim<'a> {
     dirs: &'a LogDirs,
     topic_partition: &'a TopicPartition,
@@ -170,7 +169,7 @@ impl LogDirs {
 
     fn set_aside(&self, topic_partition: &TopicPartition, suffix: &str) -> Result<Option<(Hosted, PathBuf)>, LogDirsError> {
         if let Err(error) = self.cancel_move(topic_partition) {
-            tracing::warn!(%topic_partition, %error, "a replica on its way could not be removed");
+            tracing::warn!(%topic_partition, %error, "could not remove a future replica");
         }
         let Some(hosted) = self.hosted_mut().remove(topic_partition) else { return Ok(None) };
         let path = self.rename_aside(&hosted, suffix)?;

@@ -29,12 +29,12 @@ use crate::storage::log::repair::{RepairError, Source, sound_batches};
 use crate::storage::log::{Log, LogOptions};
 
 const STEP_BYTES: usize = 1 << 20;
-/// The most steps between the sync of a copy and the moment when appends must wait.
+/// The maximum number of copy steps between syncing the copy and blocking appends.
 const CATCH_UP_STEPS: usize = 64;
-/// Nobody knows the size of a backfill, so it ends where less than this is free.
+/// The minimum free space during a backfill, whose size is not known in advance.
 const SPARED_BYTES: u64 = 256 << 20;
 
-/// A copy that is being made. It is deleted when this is dropped before its end.
+/// A rebuild of a log in progress. Dropping it early deletes the copy.
 pub struct Rebuild<'a> {
     dirs: &'a LogDirs,
     sources: &'a [&'a dyn Source],
@@ -54,7 +54,7 @@ fn failed(reason: impl std::fmt::Display) -> RepairError {
 }
 
 impl LogDirs {
-    /// Begins a new copy of `log`. Of a compacted log it asks only the first of `sources`.
+    /// Begins rebuilding `log`. A compacted log uses only the first of `sources`.
     #[doc(hidden)]
     pub fn begin_rebuild<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source]) -> Result<Rebuild<'a>, RepairError> {
         let topic_partition = log.topic_partition();
@@ -69,7 +69,7 @@ impl LogDirs {
         if is_compacted && !sources.iter().any(|source| source.is_in_sync()) {
             return Err(RepairError::NoSource("no other replica is in sync".to_owned()));
         }
-        // Nothing is copied for a hole that nobody can fill.
+        // Fail early if no replica has the corrupt range.
         for damage in damage.iter().filter(|damage| !damage.offsets.is_empty()) {
             sound_batches(log, sources, damage.offsets.start.max(start), |_| true)?;
         }
@@ -130,7 +130,7 @@ impl Rebuild<'_> {
         self.copy_own(offset)
     }
 
-    /// Has the log's own batches follow those that are copied. Returns false if its damage is still ahead.
+    /// Switches to copying the log's own batches. Returns false if corruption is still ahead.
     fn take_over(&self) -> Result<bool, RepairError> {
         let (current, copy) = (&self.current.log, &self.copy.log);
         // This log may have dropped the marker of a transaction that is open in the copy.
@@ -192,11 +192,11 @@ impl Rebuild<'_> {
         Ok(self.copy.log.flush()?)
     }
 
-    /// Copies the rest, sets the damage aside and replaces the log. The caller prevents appends.
+    /// Copies the rest, quarantines the damage and replaces the log. The caller prevents appends.
     pub fn finish(&mut self) -> Result<Arc<Log>, RepairError> {
         let (dirs, current) = (self.dirs, &self.current.log);
         let topic_partition = current.topic_partition();
-        // Appends wait now, so no other replica is asked any more.
+        // Appends are blocked now, so stop fetching from other replicas.
         self.sources = &[];
         while self.step()? {}
         let _turn = dirs.moves.turn();
@@ -218,7 +218,7 @@ impl Rebuild<'_> {
             has_made_room.set(true);
             fs::rename(copy, &future)?;
             match self.own_from.get().and(aside.as_ref()) {
-                // Its sound batches are not in the copy either, so all of it is kept.
+                // The copy lacks the old log's intact batches too, so quarantine the whole log.
                 Some(aside) => current.set_aside(&damage::unused(&aside.join("log")))?,
                 None => dirs.discard(topic_partition, &self.current)?,
             }
@@ -233,7 +233,7 @@ impl Rebuild<'_> {
         };
         let installed = dirs.install_copy(topic_partition, &self.copy, start, current, knows_producers.then_some(current), make_room);
         if let (Err(error), true) = (&installed, has_made_room.get()) {
-            // The log may be closed now. Only a start can go on from there.
+            // The log may be closed now, so only a restart can recover.
             dir.health.fail(&error.to_fatal());
         }
         let log = installed?;

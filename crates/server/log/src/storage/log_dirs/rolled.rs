@@ -1,5 +1,4 @@
-//! Syncs a segment as soon as it is rolled, beside the appends. Source: the `flush-log` task of
-//! `UnifiedLog.roll`.
+//! Syncs rolled segments in the background. Source: `UnifiedLog.roll` (`flush-log`).
 
 use std::collections::BTreeSet;
 use std::task::{Context, Poll};

@@ -34,7 +34,7 @@ pub struct Scrub {
     began_ms: i64,
     /// The partitions that are left. The first is being read.
     left: BTreeSet<TopicPartition>,
-    /// The offset from which on the segments of that partition are left.
+    /// The offset at which the scrub of the current partition resumes.
     offset: i64,
     /// The segment that is being read, and how far.
     within: Option<(Weak<Segment>, Boundary)>,
@@ -112,7 +112,7 @@ impl Scrub {
         let in_use = || log.as_ref().filter(|log| log.is_settled() && is_listed(log));
         if from.position == 0 {
             if !fs::exists(segment.path()) && in_use().is_some() && !fs::exists(segment.path()) {
-                damage::announce(segment.path(), 0, format_args!("(the file is gone): its records last only while it stays open"));
+                damage::announce(segment.path(), 0, format_args!("(the file was deleted): its records are readable only while it stays open"));
             }
             log.iter().for_each(|log| log.retry_bad_blocks_of(&segment));
         }

@@ -1,7 +1,6 @@
-//! Decides at a start which of the loaded logs are the replicas that the cluster expects here, and
-//! sets the others aside (`…-stray`). Source: `LogManager.loadLog`.
+//! At startup, marks the logs that are not assigned here as stray. Source: `LogManager.loadLog`.
 //!
-//! Invariant: nothing is deleted here, and a topic id counts before the content of a log.
+//! Invariant: nothing is deleted here, and the topic id takes precedence over a log's content.
 
 use std::sync::MutexGuard;
 
@@ -27,8 +26,8 @@ impl LogDirs {
         }
     }
 
-    /// Begins the use of the logs. Leaves at most one for each replica whose topic id `expected`
-    /// returns, and sets all others aside. A directory in which that fails goes offline.
+    /// Puts the logs into service. Keeps at most one per replica whose topic id `expected` returns,
+    /// and marks the others as stray. A directory goes offline if that fails.
     #[doc(hidden)]
     pub fn settle(&self, expected: &dyn Fn(&TopicPartition) -> Option<Uuid>) {
         self.forget_clean_shutdown();
@@ -77,13 +76,13 @@ impl LogDirs {
         }
     }
 
-    /// Returns the number of directories with committed records that followers have cut.
+    /// Returns the number of directories with committed records that followers truncated.
     #[doc(hidden)]
     pub fn cut_records_count(&self) -> usize {
         self.dirs.iter().map(|dir| dir.health.cut_records().len()).sum()
     }
 
-    /// Stops counting the cut records that an operator has deleted.
+    /// Stops counting the quarantined records that an operator has deleted.
     pub(super) fn forget_deleted_cut_records(&self) {
         for dir in &self.dirs {
             let known = dir.health.cut_records().clone();

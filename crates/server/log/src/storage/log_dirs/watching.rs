@@ -1,4 +1,4 @@
-//! What a node needs to notice directories that fail without an error: they hang, or they are gone.
+//! Detects log directories that hang or disappear without returning an error.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ impl LogDirs {
     #[doc(hidden)]
     pub fn fail_vanished(&self) {
         for dir in self.all_dirs().filter(|dir| dir.health.is_online()) {
-            // The failure is the result.
+            // `note` takes the directory offline on failure.
             let _ = dir.health.note(check_presence(&dir.path));
         }
     }
@@ -55,7 +55,7 @@ impl LogDirs {
 }
 
 impl Dir {
-    /// Returns what speaks against a new replica here, the weightier first.
+    /// Returns a sort key for replica placement, in which lower is better.
     pub(super) fn drawbacks(&self) -> (bool, bool) {
         (self.cordoned.load(Ordering::Relaxed), self.health.is_stalled())
     }

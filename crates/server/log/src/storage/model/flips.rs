@@ -1,5 +1,4 @@
-//! Flips a bit in a closed file, and checks whether it is found and whether any reader gets a wrong
-//! answer.
+//! Flips a bit in a closed file, and checks that it is detected and no read is wrong.
 //!
 //! `ottla check` names the file and the position. Recovery names both in its warning and truncates
 //! the log there. A clean start verifies nothing, as in Apache Kafka, unless an index is damaged
@@ -37,7 +36,6 @@ use crate::storage::fs::{self, faults};
 use crate::storage::log::tests::bytes_of;
 use crate::storage::log::{FetchIsolation, Log};
 
-/// A flipped bit.
 struct Flip {
     path: PathBuf,
     byte: usize,

@@ -15,7 +15,7 @@ fn numbered(producer_id: i64, sequence: i32, count: usize) -> Vec<u8> {
     batch(producer_id, sequence, false, &records)
 }
 
-/// Such a snapshot would be loaded for the records that replaced those it describes.
+/// A stale snapshot would be applied to the records that replaced the truncated ones.
 #[test]
 fn a_producer_snapshot_of_what_was_cut_off_stays_away() {
     for seed in 0..20 {
@@ -59,7 +59,7 @@ fn a_transaction_that_was_aborted_before_a_power_cut_stays_aborted() {
     }
 }
 
-/// Rebuilding an index costs no producer, not even one whose records were deleted.
+/// Rebuilding an index keeps all producers, even those whose records were deleted.
 #[test]
 fn producers_are_known_after_an_index_was_made_anew() {
     let fixture = Fixture::new(LogConfig::default());

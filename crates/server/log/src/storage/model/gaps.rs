@@ -1,4 +1,4 @@
-//! Tests that recovery tells a hole, which a power cut leaves, from a gap, which compaction leaves.
+//! Tests that recovery distinguishes lost data (a hole) from a compaction gap.
 
 use ottla_wire::common::random::Random;
 

@@ -312,11 +312,11 @@ pub(super) fn retention_takes_what_is_old_or_too_much(model: &Model, start: i64,
         && config.cleanup_policy.delete
     {
         let size = fs::size(&log.segment_paths()[0]).expect("read").unwrap_or(0);
-        assert!(!is_too_large(log.size_bytes().saturating_sub(size).max(1)), "too much is left");
+        assert!(!is_too_large(log.size_bytes().saturating_sub(size).max(1)), "the log exceeds retention.bytes");
         let left = model.written.range(first, next).filter(|(offset, _)| !model.gone.contains(offset));
         let newest = left.map(|(_, record)| record.timestamp).max();
         let is_old = config.retention_ms >= 0 && newest.is_some_and(|newest| model.now_ms() - newest > config.retention_ms);
-        assert!(!is_old, "what is left is old");
+        assert!(!is_old, "the log has segments older than retention.ms");
     }
 }
 

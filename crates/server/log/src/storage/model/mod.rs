@@ -1,5 +1,5 @@
-//! Plays random histories of one log on a failing disk, and compares the log with a plain list of
-//! everything that was ever written at each offset.
+//! Model-based tests: runs random operations on a log with a faulty disk, and compares it with a
+//! list of everything ever written at each offset.
 //!
 //! A history appends, with and without transactions, rolls, truncates, compacts, deletes, flushes
 //! and stops ([`Model::step`]). Between two steps the process is killed, the machine loses its
@@ -102,8 +102,7 @@ struct Model {
     began_at: i64,
     /// The end of the log before a failed truncation; a power cut may bring it back.
     may_end_at: i64,
-    /// The offset at which a failed truncation was to cut. Nothing above it is safe, whatever the
-    /// recovery point.
+    /// The target of a failed truncation. Records above it may be lost even if synced.
     cutting_at: Option<i64>,
     came_back_to: i64,
     /// The number of steps that found the disk full.
@@ -286,7 +285,7 @@ impl Model {
         if self.config.flush_messages == 1 {
             self.expected.synced_end = self.expected.log_end_offset;
         }
-        // Usually at once.
+        // Usually replicate immediately.
         if !self.random.one_in(4) {
             self.replicate();
         }
@@ -429,7 +428,7 @@ fn histories_of_a_compacted_log_on_a_failing_disk() {
     }
 }
 
-/// Otherwise a seed would not suffice to reproduce a failure.
+/// A seed must be enough to reproduce a failure.
 #[test]
 fn a_seed_says_what_happens() {
     for seed in 0..20 {

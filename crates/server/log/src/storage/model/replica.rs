@@ -1,11 +1,11 @@
-//! Plays random histories of a follower's replica on a node with two disks and real checkpoints.
+//! Random operations on a follower's replica, on a node with two disks and real checkpoints.
 //!
 //! The leader's log has gaps, some wider than a segment can span. The replica is truncated, emptied,
 //! deleted and made again, and moved between the disks. The node is stopped, killed or loses its
 //! power, also in the middle of a step, and an operator may remove the partition's directory.
 //!
 //! Invariant: after a start the log is a prefix of what the replica had, with all that was synced.
-//! Invariant: no checkpoint vouches for offsets that the log is about to write again.
+//! Invariant: no checkpoint covers offsets that the log is about to write again.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -170,7 +170,7 @@ impl Replica {
                 self.dirs().delete(&topic_partition())?;
                 self.topic_id += 1;
                 self.expected = Expected::default();
-                // The node would find the old topic id, and set the log aside again.
+                // The node would find the old topic id and mark the log as stray again.
                 self.dirs().remove_deleted();
             }
             _ => {
@@ -186,7 +186,7 @@ impl Replica {
 
     fn append(&mut self, log: &Log) -> Done {
         let gap = match self.random.below(40) {
-            // Leader epochs cannot show where two logs part if that is in a gap.
+            // Leader epochs cannot reveal a divergence inside a gap.
             _ if log.latest_epoch() != Some(self.leader_epoch) => 0,
             0 => 1 << 32,
             1..=10 => self.random.below(5) as i64,

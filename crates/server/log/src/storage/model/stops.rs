@@ -1,4 +1,4 @@
-//! Stops a history and continues it: clean stops, kills, power cuts, disk failures.
+//! Restarts the model's log after clean stops, kills, power cuts and disk failures.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -43,8 +43,7 @@ impl Model {
         self.reopen(recovery_point, cleaned_to, false, false);
     }
 
-    /// Lets the disk fail in the middle of a step, and then restarts, sometimes with a power cut in
-    /// between.
+    /// Fails the disk during a step and restarts, sometimes after a power cut.
     pub(super) fn fail(&mut self) {
         let before = self.expected;
         let most = if self.random.one_in(3) { 80 } else { 12 };
@@ -74,7 +73,7 @@ impl Model {
             }
             assert!(error.is_full(), "{error}");
             let log = self.log.take().expect("open");
-            assert_eq!(log.log_end_offset(), end, "a step without space has changed something");
+            assert_eq!(log.log_end_offset(), end, "a step that hit a full disk changed the log");
             self.expected.synced_end = log.recovery_point();
             let found = self.check(&log, self.expected);
             self.go_on_from(log, &found);
@@ -108,8 +107,7 @@ impl Model {
         self.came_back_to = self.came_back_to.max(std::mem::take(&mut self.may_end_at));
     }
 
-    /// Drops the log without closing it. Returns possible contents of the checkpoints for the
-    /// recovery point and compaction.
+    /// Drops the log unclosed. Returns plausible recovery point and cleaner checkpoints.
     fn close_abruptly(&mut self) -> (i64, Option<i64>) {
         let log = self.log.take().expect("open");
         let reached = log.recovery_point();
@@ -145,8 +143,7 @@ impl Model {
         fs::write(active, &content).expect("written");
     }
 
-    /// Reopens the log. `everything_is_there` says that neither the power nor an operation failed
-    /// since the last step.
+    /// Reopens the log. `everything_is_there` means that no failure can have lost data.
     fn reopen(&mut self, recovery_point: i64, cleaned_to: Option<i64>, had_clean_shutdown: bool, mut everything_is_there: bool) {
         if self.random.one_in(4) {
             faults::read_at_most(1 + self.random.below(300) as usize);

@@ -30,7 +30,6 @@ impl WrittenRecord {
     }
 }
 
-/// A record that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FoundRecord {
     pub(super) offset: i64,
@@ -88,7 +87,6 @@ impl Written {
         }
     }
 
-    /// Returns the last offset in `[from, to]` at which a batch begins.
     pub(super) fn batch_begin(&self, from: i64, to: i64) -> Option<i64> {
         self.range(from, to + 1).rfind(|(_, record)| record.begins_batch).map(|(offset, _)| offset)
     }
@@ -128,7 +126,6 @@ impl Written {
 
 pub(super) struct Transaction {
     pub(super) producer_id: i64,
-    /// The offsets of its records.
     pub(super) offsets: Vec<i64>,
     /// The offset of its marker, and whether it committed.
     pub(super) marker: Option<(i64, bool)>,

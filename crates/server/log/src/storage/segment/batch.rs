@@ -1,4 +1,4 @@
-//! A batch on its way into a segment, and the facts about it for the producer state.
+//! A batch that is ready to append, and its conversion for the producer state.
 
 use std::borrow::Cow;
 
@@ -6,7 +6,7 @@ use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, Contro
 
 use crate::storage::producer_state::{BatchKind, EndTxnMarker, ProducerBatch};
 
-/// A batch on its way to the file. Its header is stamped; its records are not touched.
+/// A batch that is ready to append, with an updated header and unchanged records.
 pub(in crate::storage) struct StampedBatch<'a> {
     pub(in crate::storage) header: BatchHeader,
     pub(in crate::storage) header_bytes: [u8; BATCH_OVERHEAD],
@@ -44,8 +44,7 @@ impl<'a> StampedBatch<'a> {
     }
 }
 
-/// Returns the facts that the producer state needs about a batch, or None if the batch has no
-/// producer id. `view` reads the marker of a control batch.
+/// Returns a batch's producer fields, if it has a producer id. `view` reads its marker.
 pub(in crate::storage) fn producer_batch(header: &BatchHeader, view: impl FnOnce() -> Option<EndTxnMarker>) -> Option<ProducerBatch> {
     header.has_producer_id().then(|| ProducerBatch {
         producer_id: header.producer_id,
@@ -60,8 +59,7 @@ pub(in crate::storage) fn producer_batch(header: &BatchHeader, view: impl FnOnce
     })
 }
 
-/// Returns the transaction marker in a control batch, or None if the batch is empty, unreadable or
-/// holds another kind of record.
+/// Returns the transaction marker of a control batch, if it has a readable one.
 pub(in crate::storage) fn end_txn_marker(batch: &BatchView<'_>) -> Option<EndTxnMarker> {
     let record = batch.records().next()?.ok()?;
     let commit = match ControlRecordType::parse(record.key.as_ref()?)? {

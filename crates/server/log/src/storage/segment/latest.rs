@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::Position;
 
-/// The number of batches remembered. It covers the batches that arrive while a fetch is on its way.
+/// The cache size, enough for the batches that arrive during one fetch round trip.
 const BATCHES: usize = 8;
 
 /// Invariant: the batches are adjacent, and the last of them is the last of the segment.
@@ -26,7 +26,6 @@ impl LatestBatches {
         self.0.back().map(|(_, last_offset)| last_offset + 1)
     }
 
-    /// Forgets all batches, because the segment was truncated.
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }

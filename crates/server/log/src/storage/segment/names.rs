@@ -1,5 +1,4 @@
-//! Renames the files of a segment, and follows a rename of their directory. Readers that hold the
-//! segment can continue in both cases.
+//! Renames a segment's files, or tracks a directory rename, without disturbing readers.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,4 @@
-//! Checks a segment after an unclean stop: whether it is as it was synced, and otherwise where its
-//! valid part ends.
+//! Segment recovery after an unclean stop: finds where the valid data ends.
 
 use std::fs::File;
 use std::ops::Range;
@@ -17,9 +16,8 @@ use crate::storage::producer_state::{CompletedTxn, ProducerState};
 use crate::storage::scan::{Next, WholeBatches};
 use crate::storage::txn_index::AbortedTxn;
 
-/// The result of [`Segment::recover`].
 pub(in crate::storage) struct Recovery {
-    /// The segment had something after its last whole and valid batch.
+    /// Whether bytes after the last valid batch were truncated.
     pub(in crate::storage) is_cut: bool,
     /// False if a batch that was accepted turned out to be wrong and was cut off too. The rebuilt
     /// state is then wrong, and the caller must repeat the recovery with the original `producers`.
@@ -27,9 +25,9 @@ pub(in crate::storage) struct Recovery {
 }
 
 impl Segment {
-    /// Reads the whole segment, cuts it at the first batch that is incomplete or invalid, rebuilds
-    /// its indexes, and brings `producers` and `epochs` up to its end. Calls `read` with the size
-    /// of each batch, and `before_cut` with the place of the cut.
+    /// Truncates the segment at its first incomplete or invalid batch, rebuilds its indexes, and
+    /// updates `producers` and `epochs`. Calls `read` with each batch's size, and `before_cut` with
+    /// the truncation point.
     ///
     /// No checksum covers a batch's base offset. If a batch leaves a gap before it and overlaps the
     /// next batch, it is the wrong one of the two.
@@ -104,8 +102,7 @@ impl Segment {
         if is_cut {
             before_cut(Boundary { position: valid, offset: next_offset })?;
             fs::set_len(&file, self.path(), valid)?;
-            // Synced here, because the cut may end at the recovery point, in which case no later
-            // flush covers it.
+            // Sync here, because no later flush covers a truncation at the recovery point.
             fs::sync(&file, self.path())?;
             self.size.store(valid, Ordering::Release);
         }
@@ -121,9 +118,8 @@ impl Segment {
         self.inner().gap_before_last.as_deref().cloned()
     }
 
-    /// Refuses a segment that begins with messages from before Apache Kafka 0.11, since cutting
-    /// them off as torn would lose them. Such messages come before all others, and their checksum
-    /// tells them from damage.
+    /// Rejects a segment that starts with pre-0.11 messages, which truncation would destroy. They
+    /// precede all newer batches, and their checksum distinguishes them from corruption.
     pub(super) fn refuse_old_messages(&self, file: &File, size: u64) -> Result<(), StorageError> {
         const MOST_BYTES: u64 = 256 << 20;
         let path = self.path();

@@ -14,7 +14,7 @@ use crate::storage::fs;
 use crate::storage::scan::{Headers, Located, Next, WholeBatches};
 use crate::storage::time_index::TimestampOffset;
 
-/// What a segment has at or after an offset.
+/// The result of searching a segment for an offset.
 pub(in crate::storage) enum Found {
     Batch(Position),
     Damage(Box<Damage>),
@@ -38,7 +38,7 @@ impl Segment {
         }
     }
 
-    /// Returns the byte from which on the segment has `offset` and later ones, damaged or not.
+    /// Returns the byte position at which `offset` begins, even within a corrupt range.
     pub(in crate::storage) fn position_of(&self, offset: i64) -> Result<Option<u64>, StorageError> {
         Ok(match self.find(offset, self.size_bytes())? {
             Found::Batch(batch) => Some(batch.position),
@@ -67,15 +67,15 @@ impl Segment {
         }
     }
 
-    /// As [`Segment::find`], where no header has the offset or the segment has damage. A damaged
-    /// header can look like a gap, so a gap counts only after the batches around it are verified.
+    /// The slow path of [`Segment::find`], for gaps and corrupt segments. A corrupt header can look
+    /// like a gap, so the batches around a gap are verified.
     #[cold]
     fn find_with_care(&self, offset: i64, end: u64) -> Result<Found, StorageError> {
         let (mut is_surveyed, mut trusts_index) = (false, true);
         loop {
             let known = self.damage();
             let floor = known.iter().rfind(|damage| damage.offsets.end <= offset).map_or(self.start(), end_of);
-            // A file that has lost its end has damage of no length there.
+            // A file with a lost tail has an empty corrupt range at its end.
             let is_below_end = |damage: &Damage| damage.bytes.start < end || damage.bytes.end == end;
             let ahead = known.into_iter().find(|damage| damage.offsets.end > offset).filter(is_below_end);
             let stop = ahead.as_ref().map_or(end, |damage| damage.bytes.start).min(self.size_bytes());
@@ -90,7 +90,7 @@ impl Segment {
             let until = match next {
                 Next::Batch(located) if is_surveyed || located.header.base_offset <= offset => return Ok(located.into()),
                 Next::End if is_surveyed => return Ok(ahead.map_or(Found::Nothing, |damage| Found::Damage(damage.into()))),
-                // The bytes are sound, so the segment was truncated after the caller took `end`.
+                // The bytes are intact, so the segment was truncated concurrently.
                 Next::Unreadable(_) if !trusts_index => return Ok(Found::Nothing),
                 Next::Batch(Located { position, .. }) | Next::Unreadable(position) => position + 1,
                 Next::End => stop,
@@ -129,7 +129,7 @@ impl Segment {
     }
 
     /// Calls `visit` with every header from an index entry on that can be read. It is for callers
-    /// that hold `inner` or load a torn log, and so cannot ask for a survey.
+    /// that hold `inner` or load a torn log, and so cannot call [`Segment::survey`].
     fn visit_readable(&self, entry: (i64, u64), mut visit: impl FnMut(&BatchHeader)) -> Result<(), StorageError> {
         self.visit_located(entry, |located| {
             visit(&located.header);
@@ -171,8 +171,7 @@ impl Segment {
         Ok(max)
     }
 
-    /// Returns whether the batch that a time index entry points to has the entry's timestamp, or None
-    /// if that batch cannot be read.
+    /// Returns whether a time index entry matches its batch, or `None` if that is unreadable.
     fn is_true(&self, inner: &mut Inner, entry: TimestampOffset) -> Result<Option<bool>, StorageError> {
         let (file, from) = (self.file()?, inner.offset_index.lookup(entry.offset)?);
         Ok(match self.first_reaching(self.headers_from(&file, from, self.size_bytes())?, entry.offset)? {
@@ -182,8 +181,7 @@ impl Segment {
         })
     }
 
-    /// Finds the largest timestamp: in the last entry of the time index if that is right, otherwise
-    /// in the batches.
+    /// Loads the largest timestamp from the time index, or from the batches if it is wrong.
     pub(super) fn know_max_timestamp(&self, inner: &mut Inner) -> Result<(), StorageError> {
         if inner.max_timestamp.is_some() {
             return Ok(());
@@ -191,12 +189,12 @@ impl Segment {
         let mut max = inner.time_index.last()?;
         let size = self.size_bytes();
         let is_empty = inner.time_index.file.len() == 0;
-        // If the batch cannot be read, the entry stands, or retention would take the segment early.
+        // Trust the entry if its batch is unreadable, or retention could delete too early.
         if !is_empty && size > 0 && self.is_true(inner, max)? == Some(false) {
             tracing::warn!(path = %inner.time_index.file.path().display(), "the last time index entry is wrong; looking for the largest timestamp");
             max = self.later_timestamp(TimestampOffset { timestamp: -1, offset: self.base_offset }, (self.base_offset, 0))?;
         }
-        // An index that has lost its end has only true entries, but the last batches are later.
+        // A truncated index has valid entries, but lacks the latest timestamps.
         if inner.latest.next_offset().is_none() && self.later_timestamp(max, inner.offset_index.last()?)?.timestamp > max.timestamp {
             max = self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?;
         }
@@ -209,8 +207,7 @@ impl Segment {
         Ok(inner.offset_index.last()?.1 > 0 || inner.time_index.last()?.timestamp > 0)
     }
 
-    /// Makes sure of the largest timestamp of a segment that was loaded. Its time index may have lost
-    /// entries for batches anywhere after the last one that it has.
+    /// Verifies a loaded segment's largest timestamp, since its time index may be truncated.
     pub(in crate::storage) fn verify_max_timestamp(&self) -> Result<(), StorageError> {
         let mut inner = self.inner();
         if inner.latest.next_offset().is_none() {
@@ -340,9 +337,9 @@ impl Segment {
                 return self.damage_from(at.position).map_or(Ok(None), |damage| Err(damage.into()));
             }
             self.visit_whole_batches(at.position, verified.position, |batch, _| {
-                // The batches were sound just now, so an error here is a truncation.
+                // The batches were just verified, so an error means a truncation.
                 if let Some(batch) = batch.ok().filter(|batch| in_batch(batch.header())) {
-                    // A record that its producer has malformed cannot be the answer, nor can those after it.
+                    // The search of a batch stops at a malformed record.
                     let mut summaries = batch.summaries(Default::default()).map_while(Result::ok);
                     let record = summaries.find(|record| is_it(record.timestamp, record.offset));
                     found = record.map(|record| (record.timestamp, record.offset, batch.header().partition_leader_epoch));
@@ -370,9 +367,8 @@ impl Segment {
         }
     }
 
-    /// Calls `visit` with the header of each sound batch from byte `from` on, and with the batch
-    /// itself if it is a control batch, until `visit` returns false. Returns whether it has passed
-    /// over damage.
+    /// Passes each intact header from byte `from` on to `visit` (with the batch, if it is a control
+    /// batch) until it returns false. Returns whether corrupt bytes were skipped.
     pub(in crate::storage) fn visit_headers(
         &self,
         mut from: u64,

@@ -1,8 +1,7 @@
-//! Finds the damage in a segment, remembers it, and writes sound batches in its place; see
-//! [`crate::storage::damage`].
+//! Finds, records and overwrites a segment's corrupt ranges; see [`crate::storage::damage`].
 //!
-//! A reader holds no lock, so what looks damaged to it may only have been truncated. It therefore asks
-//! for a survey, which reads those bytes again under a lock that truncation takes too.
+//! Readers hold no lock, so a concurrent truncation can look like corruption. A *survey* confirms
+//! it by rereading the bytes under a lock that excludes truncation.
 //!
 //! Locks: the list of damage, then the segment's `inner`.
 
@@ -21,10 +20,10 @@ use crate::storage::fs;
 use crate::storage::scan::Window;
 use crate::storage::time_index::TimestampOffset;
 
-/// The damage that surveys have found in a segment, in the order of its positions.
+/// The known corrupt ranges of a segment, sorted by position.
 #[derive(Default)]
 pub(super) struct KnownDamage {
-    /// Spares the reads of a sound segment the lock.
+    /// Lets reads of an intact segment skip the lock.
     is_there: AtomicBool,
     list: Mutex<Vec<Damage>>,
 }
@@ -38,7 +37,7 @@ impl KnownDamage {
         self.list.lock()
     }
 
-    /// Forgets the damage in `list`, which the caller has locked, that `is_gone`.
+    /// Removes the ranges that match `is_gone` from the locked `list`.
     pub(super) fn forget(&self, list: &mut Vec<Damage>, is_gone: impl Fn(&Damage) -> bool) {
         list.retain(|damage| !is_gone(damage));
         self.is_there.store(!list.is_empty(), Ordering::Release);
@@ -77,7 +76,7 @@ impl Segment {
         self.damage().into_iter().find(|damage| damage.bytes.end > position || damage.bytes.start == position)
     }
 
-    /// Notes that something was rebuilt without the damaged batches from byte `position` on.
+    /// Records that state was rebuilt without the corrupt batches from `position` on.
     pub(in crate::storage) fn note_spoiled(&self, position: u64, spoils: Spoils) {
         for damage in self.damage.list().iter_mut().filter(|damage| damage.bytes.start >= position) {
             damage.spoils = damage.spoils.max(spoils);
@@ -103,15 +102,14 @@ impl Segment {
         let reached = walk.at.position;
         self.survey(from.offset, reached + 1)?;
         if self.damage_from(from.position).is_none_or(|damage| damage.bytes.start > reached) {
-            // The offset may come from a damaged header, and have led to another place.
+            // The offset may come from a corrupt header, so rescan from the start.
             self.survey(self.base_offset, reached + 1)?;
         }
         // Without damage, the segment was truncated meanwhile, or the caller's boundary was wrong.
         Ok(self.damage_from(from.position).map_or(fault.at, |damage| start_of(&damage)))
     }
 
-    /// As [`Segment::verify`], from the disk instead of the page cache, and on past damage. Returns
-    /// where to go on.
+    /// Like [`Segment::verify`], but uncached and past corruption. Returns where to resume.
     pub(in crate::storage) fn scrub(&self, from: Boundary, until: u64) -> Result<Boundary, StorageError> {
         let (path, end, next) = (self.file.current_path(), self.end(), self.damage_from(from.position));
         if let Some(damage) = next.as_ref().filter(|damage| damage.bytes.start <= from.position) {
@@ -121,7 +119,7 @@ impl Segment {
             let mut window = Window::uncached(&file, &path, end.position);
             Walk::new(&mut window, from, next.as_ref().map_or(end, start_of)).verify(until)
         };
-        // The ordinary read below reports an error that is more than a lack of such reads.
+        // Direct reads may be unsupported. The ordinary read below reports real errors.
         let fault = match fs::uncached::open(&path).and_then(|file| file.map(on_disk).transpose()) {
             Ok(Some(Ok(verified))) => return self.survey_if_short(verified, end),
             Ok(Some(Err(fault))) => Some(fault),
@@ -181,7 +179,7 @@ impl Segment {
             let is_indexed = |offset, position| Ok(self.inner().offset_index.lookup(offset)? == (offset, position));
             let gap = walk.gap.unwrap_or(fault.at);
             at = resume(&mut window, Boundary { offset: gap.offset, ..fault.at }, stop, is_indexed)?;
-            // If the batches after a gap leave no offsets for these bytes, they are not in their place.
+            // If no offsets remain for these bytes, the batches after the gap are misplaced.
             let begins = if at.offset <= fault.at.offset { gap } else { fault.at };
             self.add_damage(&mut known, begins..at, fault.problem);
         }
@@ -216,7 +214,7 @@ impl Segment {
 
     fn add_lost_end(&self, known: &mut Vec<Damage>, between: Range<Boundary>) {
         self.add_damage(known, between, "the file is shorter than its index says".to_owned());
-        // The batches cannot be written in the place of no bytes.
+        // An empty byte range cannot be repaired in place.
         known.last_mut().into_iter().for_each(|damage| damage.spoils = Spoils::State);
     }
 
@@ -285,8 +283,7 @@ impl Segment {
         }
     }
 
-    /// Surveys a whole segment whose indexes do not fit it, and returns whether it has lost records.
-    /// Rebuilding the indexes would then cut the segment and hide the loss.
+    /// Scans a segment with mismatched indexes for lost records, which a rebuild would hide.
     pub(in crate::storage) fn has_lost_records(&self) -> Result<bool, StorageError> {
         let end = self.end();
         if end.position > 0 {

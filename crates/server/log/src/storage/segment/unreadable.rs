@@ -51,7 +51,7 @@ impl Segment {
         for Range { start, .. } in &readable {
             tracing::warn!("{} can be read again at byte {start}", self.path().display());
         }
-        // What can be read need not be right.
+        // The now readable bytes may still be corrupt.
         gone.iter().try_for_each(|damage| self.survey(damage.offsets.start, damage.bytes.end))?;
         Ok(!readable.is_empty())
     }

@@ -1,5 +1,5 @@
-//! Walks over the batches of a segment and verifies each: its header, its checksum, and the order of
-//! its offsets, which no checksum covers. Finds where sound batches go on after bytes that fail.
+//! Verifies the headers, checksums and offset order of a segment's batches, and finds where intact
+//! batches resume after corruption.
 
 use std::ops::Range;
 
@@ -17,7 +17,7 @@ const PIECE_BYTES: usize = 64 << 10;
 /// After a gap in the offsets, this many more bytes must be in order. Valid batches from a later
 /// place look like a gap until the right ones follow.
 const LOOK_AHEAD_BYTES: u64 = 128 << 10;
-/// A record's value can hold batches too. Batches that go on for this long are not such a value.
+/// A run of batches this long is assumed not to be embedded in a record's value.
 const CONVINCING_BYTES: u64 = 4 << 20;
 
 /// The boundary between two batches. The one before it ends below `offset`, and the one after it does
@@ -28,7 +28,7 @@ pub(in crate::storage) struct Boundary {
     pub(in crate::storage) offset: i64,
 }
 
-/// The first bytes that are not a sound batch.
+/// The first position that does not hold a valid batch.
 pub(super) struct Fault {
     pub(super) at: Boundary,
     pub(super) problem: String,
@@ -105,8 +105,8 @@ impl<'w, 'f> Walk<'w, 'f> {
         Ok(Some(crc))
     }
 
-    /// Verifies the next batch and those that end at or before byte `until`, and the header after
-    /// them, which vouches for their offsets. Returns the boundary after the last that it has verified whole.
+    /// Verifies the next batch, those that end by byte `until`, and the following header, which
+    /// confirms their offsets. Returns the boundary after the last fully verified batch.
     pub(super) fn verify(&mut self, until: u64) -> Result<Result<Boundary, Fault>, StorageError> {
         let (first, mut first_end, mut verified) = (self.at.position, None, self.at);
         while self.at.position < self.end.position.min(until.saturating_add(self.gap.map_or(1, |_| LOOK_AHEAD_BYTES))) {
@@ -125,9 +125,8 @@ impl<'w, 'f> Walk<'w, 'f> {
     }
 }
 
-/// Returns the sound batches after a fault `at` that are the last ones of a file that was not closed:
-/// only zeroes or a partly written batch follow them. The flag says whether it is zeroes. The two windows
-/// are on the same file.
+/// Returns the intact batches after `at` that end an unclosed file, and whether zeroes (not a
+/// partial batch) follow them. Both windows are on the same file.
 pub(super) fn last_batches(
     [window, ahead]: &mut [Window<'_>; 2],
     at: Boundary,
@@ -164,7 +163,7 @@ pub(super) fn last_batches(
     Ok(found.map(|(next, is_zeroes)| (first..next, is_zeroes)))
 }
 
-/// Returns the first boundary after a fault `at` from which sound batches go on, or `end`.
+/// Returns the first boundary after a fault `at` from which intact batches resume, or `end`.
 /// `is_indexed` says whether the offset index has a batch's last offset and position.
 pub(super) fn resume(
     window: &mut Window<'_>,

@@ -1,4 +1,4 @@
-//! Finds out which transactions have ended in damaged bytes, and how.
+//! Infers the transaction markers that were lost in corrupt ranges.
 //!
 //! The transaction indexes have every abort, so a transaction that ended without one was committed.
 //! They and the producer snapshots also show by when it had ended, and how long it was still open.
@@ -22,7 +22,7 @@ pub(super) struct Marker {
     pub(super) commits: bool,
 }
 
-/// What is known of one offset. Within an offset the facts count in this order.
+/// Evidence about transactions at one offset, applied in the order of the variants.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Fact {
     /// Before the offset, all transactions have ended but those of these producers.
@@ -31,12 +31,12 @@ enum Fact {
     Begins(i64),
     /// The producer's transaction, with this epoch, ends after the offset.
     IsOpen(i64, i16),
-    /// The producer has a sound marker here.
+    /// The producer has an intact marker here.
     Ends(i64),
     Aborts(i64),
 }
 
-/// Returns the markers that lay in the damage and that readers cannot do without, by offset.
+/// Returns the lost markers that consumers need, by offset.
 pub(super) fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<BTreeMap<i64, Marker>, StorageError> {
     let lost: Vec<&Range<i64>> = segments.iter().flat_map(|(_, damage)| damage).map(|damage| &damage.offsets).collect();
     let (mut markers, mut open, mut commits) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
@@ -56,7 +56,7 @@ pub(super) fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> R
             }
         }
     }
-    // They are in the order of their ends, so the first free offset leaves a place for each.
+    // The commits are sorted by end, so taking the first free offset leaves one for each.
     for (between, marker) in commits {
         let mut places = lost.iter().flat_map(|it| it.start.max(between.start)..it.end.min(between.end));
         if let Some(offset) = places.find(|offset| !markers.contains_key(offset)) {
@@ -66,7 +66,7 @@ pub(super) fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> R
     Ok(markers)
 }
 
-/// Returns what the sound batches, the transaction indexes and the snapshots say, in order.
+/// Collects sorted evidence from intact batches, transaction indexes and snapshots.
 fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fact)>, StorageError> {
     let (listed, mut aborted, mut facts) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
     for (segment, _) in segments {
@@ -78,7 +78,7 @@ fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fa
             let (offset, producer_id) = (header.base_offset, header.producer_id);
             let fact = if header.is_control() { Fact::Ends(producer_id) } else { Fact::IsOpen(producer_id, header.producer_epoch) };
             facts.extend(header.is_transactional().then_some((offset, fact)));
-            // An abort that no index has is that of a transaction without records here.
+            // An abort that is in no index belongs to a transaction without records here.
             let is_abort = control_batch.and_then(end_txn_marker).is_some_and(|marker| !marker.commit);
             if is_abort && aborted.binary_search_by_key(&offset, |abort| abort.last_offset).is_err() {
                 facts.push((offset, Fact::Begins(producer_id)));
@@ -91,7 +91,7 @@ fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fa
     }
     for path in fs::list(dir)? {
         let Some(offset) = ProducerState::snapshot_offset(&path) else { continue };
-        // A start passes over a damaged snapshot too.
+        // Startup also skips a corrupt snapshot.
         let Ok(producers) = snapshot_producers(&fs::empty_if_unreadable(|| fs::read(&path))?) else { continue };
         let mut open = BTreeSet::new();
         for (first_offset, it) in producers.iter().filter_map(|it| Some((it.current_txn_first_offset?, it))) {

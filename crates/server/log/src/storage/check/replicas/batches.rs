@@ -135,14 +135,13 @@ impl<'a> ReplicaBatches<'a> {
         self.header().is_some() && (self.log().log_start_offset..self.compacted_to).contains(&offset)
     }
 
-    /// Notes that another replica has compacted the batch up to `last_offset`. A follower that copies
-    /// it afterwards has it so in its active segment.
+    /// Records that another replica compacted up to `last_offset`. A follower may have fetched that
+    /// compacted batch into its active segment.
     pub(super) fn may_have_copied_compacted(&mut self, last_offset: i64) {
         self.compacted_to = self.compacted_to.max(last_offset + 1);
     }
 
-    /// Returns whether this replica must have a batch of these offsets, given that it has none and
-    /// that another replica has one.
+    /// Returns whether it is an error that this replica lacks offsets that another one has.
     pub(super) fn must_have(&self, first_offset: i64, last_offset: i64) -> bool {
         let was_deleted = last_offset < self.log().log_start_offset;
         let is_due = match self.header() {
@@ -165,7 +164,6 @@ impl<'a> ReplicaBatches<'a> {
         }
     }
 
-    /// Returns the bytes of the current batch.
     fn bytes(&self) -> Result<Vec<u8>, StorageError> {
         let (Some(segment), Some(batch)) = (&self.open, self.ahead.front()) else { return Ok(Vec::new()) };
         let mut bytes = vec![0; batch.header.size_bytes()];

@@ -1,4 +1,4 @@
-//! What differs between replicas, in words.
+//! Describes the differences between replicas.
 
 use std::path::PathBuf;
 
@@ -9,8 +9,7 @@ use super::batches::ReplicaBatches;
 /// A difference between the replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// Committed records are missing or not the same. Otherwise the nodes settle the difference by
-    /// themselves when they run.
+    /// Committed records are missing or differ. Other differences resolve once the nodes run.
     pub is_fault: bool,
     pub topic_partition: TopicPartition,
     /// The first offset that is not the same.
@@ -47,14 +46,14 @@ impl Difference {
         Difference::new(is_fault, offset, replicas, winners, &what)
     }
 
-    /// Returns that `replica` has no batch at `offset`, where the others have one.
+    /// Reports that `replica` lacks the batch that the others have at `offset`.
     pub(super) fn missing(replica: &ReplicaBatches<'_>, offset: i64, others: &[&ReplicaBatches<'_>]) -> Difference {
         let next = replica.header().map_or(replica.log().high_watermark, |next| next.base_offset);
         let what = format!("lacks {}, unlike {}", offsets(offset, next - 1), nodes(others));
         Difference::new(true, offset, &[replica], others, &what)
     }
 
-    /// Returns that `replica` ends before the others.
+    /// Reports that `replica` ends before the others.
     pub(super) fn of_ends(replica: &ReplicaBatches<'_>, longest: &[&ReplicaBatches<'_>]) -> Difference {
         let (end, last) = (replica.log().end_offset, longest[0].log().end_offset);
         let was_committed = longest.iter().any(|replica| replica.log().high_watermark > end);

@@ -1,5 +1,4 @@
-//! Compares what a reader finds in two forms of a batch, of which compaction may have removed
-//! records.
+//! Compares the records of two copies of a batch, either of which may be compacted.
 
 use ottla_wire::protocol::batch::{BatchHeader, BatchView};
 

@@ -80,7 +80,6 @@ pub(in crate::storage) fn end_transaction(log: &Log, producer_id: i64, commit: b
     log.maybe_increment_high_watermark(log.log_end_offset());
 }
 
-/// Returns every whole batch of the log.
 pub(super) fn batches(log: &Log) -> Vec<Vec<u8>> {
     let (mut found, mut offset) = (Vec::new(), log.log_start_offset());
     while offset < log.log_end_offset() {

@@ -25,7 +25,7 @@ fn readers_in_the_middle_of_a_swap_see_consistent_data() {
             end_transaction(&log, 9, false);
         }
     }
-    // From here on the records are undecided, inside a segment that is cleaned meanwhile.
+    // An open transaction starts here, inside a segment that is being cleaned.
     produce(&log, &batch(8, 0, true, &[("open", Some("undecided"))]));
     let stable = log.last_stable_offset();
     for n in 0..100 {

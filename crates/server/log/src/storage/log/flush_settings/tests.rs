@@ -10,7 +10,7 @@ use crate::storage::log::{AppendOrigin, FetchIsolation, LogOptions};
 
 const TOPIC_ID: Uuid = Uuid::from_u128(23);
 
-/// Counts what a log asks for; the tests do the syncs themselves.
+/// Counts a log's sync requests without executing them.
 #[derive(Default)]
 struct Asked {
     syncs: AtomicU64,
