@@ -11,7 +11,7 @@ use crate::description::{Description, Register};
 use crate::error::StreamsError;
 use crate::record::RecordContext;
 
-/// A change that the cache holds back from the changelog and from the next operators.
+/// A cached change that is not yet written to the changelog or forwarded.
 pub(crate) struct Held {
     /// The value that the next operators saw last.
     pub old: Option<Blob>,
@@ -29,7 +29,7 @@ struct Slot {
 }
 
 impl Slot {
-    /// Scans skip keys that came and went since the last commit. Sessions make many of those.
+    /// False for a key created and deleted since the last commit, as sessions often are.
     fn matters(&self) -> bool {
         self.committed || self.value.is_some()
     }
@@ -45,8 +45,7 @@ struct Buffer {
     holding: Vec<usize>,
     /// The slot that was found last, if it is still there. Most writes follow a read of their key.
     found: Cell<usize>,
-    /// The number of slots at the last commit. The next write makes room for as many, so that an
-    /// idle task holds no memory and a busy one does not hash its keys again as the map grows.
+    /// The slot count at the last commit. It is reserved lazily: no rehashing, and no idle memory.
     expected: usize,
 }
 
@@ -111,7 +110,7 @@ pub(crate) struct State {
     registers: Vec<i64>,
     journal: Vec<Undo>,
     order: u64,
-    /// Estimates, which an undo does not correct. So 0 does not mean that there is nothing.
+    /// Estimates that an undo does not correct, so 0 does not imply empty.
     pub written_bytes: usize,
     pub held_bytes: usize,
 }
@@ -209,12 +208,12 @@ impl State {
         self.journal.push(Undo::Held { store, at, held });
     }
 
-    /// Returns whether any store may hold a change.
+    /// Whether any store may have cached changes.
     pub(crate) fn is_holding(&self) -> bool {
         self.buffers.iter().any(|buffer| !buffer.holding.is_empty())
     }
 
-    /// Takes the changes that one store holds, in the order of their last writes.
+    /// Drains one store's cached changes, in the order of their last writes.
     pub(crate) fn release(&mut self, store: usize) -> Vec<(Blob, Held)> {
         let Buffer { slots, holding, .. } = &mut self.buffers[store];
         let take = |at: usize| slots.get_mut(at).and_then(|slot| Some((slot.key.clone(), slot.held.take()?)));
@@ -255,7 +254,7 @@ impl State {
         Ok(page)
     }
 
-    /// A point that `undo` can return to, until the next `keep`.
+    /// Returns a savepoint for `undo`, valid until the next `keep`.
     pub(crate) fn mark(&self) -> usize {
         self.journal.len()
     }

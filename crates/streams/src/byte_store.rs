@@ -1,4 +1,4 @@
-//! The committed state of a task, as ordered bytes, and its form in memory.
+//! The ordered byte store for a task's committed state, and its in-memory implementation.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -35,10 +35,9 @@ pub(crate) fn bounds<'a>(from: &'a [u8], to: Option<&'a [u8]>) -> (Bound<&'a [u8
     (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded))
 }
 
-/// What an entry of a [`MemoryStore`] takes besides its bytes.
+/// The per-entry memory overhead of a [`MemoryStore`].
 const ENTRY_BYTES: usize = 112;
 
-/// State that lives in memory only.
 #[derive(Default)]
 pub(crate) struct MemoryStore(RwLock<Vec<BTreeMap<Blob, Blob>>>);
 

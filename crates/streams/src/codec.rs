@@ -1,4 +1,4 @@
-//! How a type chooses its bytes. Strings and numbers have those of Java's `Serdes`.
+//! Default serialization of types. Strings and numbers match Java's `Serdes`.
 
 use std::ops::{Deref, DerefMut};
 
@@ -10,7 +10,7 @@ use crate::error::BoxError;
 use crate::format::{Format, Shape, Windowed};
 use crate::order::Order;
 
-/// A type with bytes of its own. For JSON, implement [`Json`] instead.
+/// A type that defines its own serialization. For JSON, implement [`Json`] instead.
 pub trait Codec: Sized {
     /// Appends the value's bytes.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError>;
@@ -22,8 +22,8 @@ pub trait Codec: Sized {
 /// Gives a type JSON as its format: `impl Json for Order {}`.
 pub trait Json: Serialize + DeserializeOwned {}
 
-/// Gives JSON as its format to a type that cannot implement [`Json`], because it is another
-/// crate's. `AsJson<Vec<String>>` reads and writes `["a","b"]`.
+/// Serializes a type from another crate, which cannot implement [`Json`], as JSON.
+/// `AsJson<Vec<String>>` reads and writes `["a","b"]`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct AsJson<T>(T);
@@ -190,7 +190,7 @@ impl Codec for bool {
     }
 }
 
-/// The bytes are those of a `String` with this one character.
+/// Serialized like a one-character `String`.
 impl Codec for char {
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError> {
         out.extend_from_slice(self.encode_utf8(&mut [0; 4]).as_bytes());
@@ -222,7 +222,7 @@ big_endian!(i8, i16, i32, i64, i128, u16, u32, u64, u128, f32, f64);
 
 macro_rules! widened {
     ($($number:ty => $wide:ty),*) => {$(
-        /// It has 8 bytes on every machine.
+        /// Serialized as 8 bytes on every platform.
         impl Codec for $number {
             fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError> {
                 <$wide>::try_from(*self)?.encode(out)

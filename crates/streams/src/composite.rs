@@ -2,7 +2,7 @@
 //!
 //! An element is `01` for null, or `02` and its bytes. A number's bytes are made sortable, and all
 //! others are escaped and terminated. `00` follows the last element. So tuples and lists sort by
-//! their elements, and no value is empty, which a join by foreign key would take for null.
+//! their elements, and no value is empty, which a join by foreign key would treat as null.
 //!
 //! Invariant: these bytes are in users' topics and changelogs, so they never change. Invariant:
 //! sets and maps are written in the order of their bytes, so that equal keys meet in one partition.

@@ -1,4 +1,4 @@
-//! All that an operator can see and change while it handles a record.
+//! The per-task context that operators use while processing a record.
 //!
 //! Operators are closures that all tasks share. Whatever differs between tasks is here.
 
@@ -23,14 +23,13 @@ use crate::settings::{Counters, Failure, Response, Settings};
 pub(crate) type Flow<T = ()> = Result<T, BoxError>;
 pub(crate) type Work = Box<dyn FnOnce(&mut Cx) -> Flow + Send>;
 
-/// How many stored rows an operator releases in one step. It defers the rest, so that closing a
-/// million windows does not hold a million results in memory.
+/// The maximum stored rows emitted per step. The rest is deferred, to bound memory.
 pub(crate) const BURST: usize = 1024;
 
-/// The rest of a burst. The task finishes it before it takes the next record.
+/// Deferred emission of stored rows, which the task finishes before its next record.
 pub(crate) struct Deferred {
     pub record: RecordContext,
-    /// False if the stores say what is left to do, so that a restart loses nothing.
+    /// False if the remaining work can be recovered from the stores after a restart.
     pub blocks_commit: bool,
     pub work: Work,
 }
@@ -80,11 +79,11 @@ pub(crate) struct Cx {
     pub counters: Counters,
     pub now_ms: i64,
     pub stream_time: i64,
-    /// An application of Streams has committed the offsets, and with them its operators' times.
+    /// Whether the committed offsets carry the operators' stream times in their metadata.
     pub knows_times: bool,
     /// The timestamp that the source gave the current record.
     pub arrived: i64,
-    /// The topic and offset of the record that moved `stream_time` last.
+    /// The topic and offset of the record that last advanced `stream_time`.
     pub mover: (Arc<str>, i64),
     /// Each warning that was logged, by its subject.
     pub warnings: Vec<(String, String)>,
@@ -126,7 +125,7 @@ impl Cx {
         }
     }
 
-    /// Gives the source record its timestamp.
+    /// Sets the source record's extracted timestamp.
     #[inline]
     pub(crate) fn arrive(&mut self, timestamp: i64) -> Flow {
         if timestamp < 0 {
@@ -169,10 +168,10 @@ impl Cx {
         Err(self.stop(StreamsError::State(format!("the results of {place} take more than {bytes} bytes; make fewer, or raise {name}"))))
     }
 
-    /// Stops the task if nobody waits for the rest of a record's results.
+    /// Stops the task if the host has cancelled it partway through a record.
     pub(crate) fn check_host(&mut self) -> Result<(), StreamsError> {
         match self.settings.host.as_ref().is_some_and(|host| host.has_given_up()) {
-            true => Err(self.stop(StreamsError::State("it was ended in the middle of a record".to_owned()))),
+            true => Err(self.stop(StreamsError::State("the task was cancelled in the middle of a record".to_owned()))),
             false => Ok(()),
         }
     }
@@ -274,8 +273,8 @@ impl Cx {
         });
     }
 
-    /// Runs `work`. If it fails or panics, undoes all that it did and asks the handler. `row` names
-    /// the bytes at fault if they are not the source record's.
+    /// Runs `work`. On error or panic, rolls it back and calls the error handler. `row` is the
+    /// failing key and value, if not the source record's.
     pub(crate) fn attempt(&mut self, row: Option<(&[u8], Option<&[u8]>)>, work: impl FnOnce(&mut Cx) -> Flow) -> Result<(), StreamsError> {
         let mark = (self.state.mark(), self.outputs.len(), self.deferred.len(), self.calls.len());
         let (timestamp, headers) = (self.record.timestamp, self.record.headers.clone());
@@ -299,8 +298,8 @@ impl Cx {
         }
     }
 
-    /// Forwards a row that a store has released. Its failure is its own: if it undid the record
-    /// that released it, the row would stay and fail every later record too.
+    /// Forwards a row emitted by a store, and handles its errors separately. Rolling back the
+    /// triggering record would keep the row, and fail every later record too.
     pub(crate) fn release(&mut self, record: RecordContext, key: &[u8], value: Option<&[u8]>, work: impl FnOnce(&mut Cx) -> Flow) -> Flow {
         let before = std::mem::replace(&mut self.record, record);
         let result = self.attempt(Some((key, value)), work);
@@ -313,7 +312,7 @@ impl Cx {
         RecordContext { timestamp, ..self.record.clone() }
     }
 
-    /// Asks the stage's handler. Fails unless it skips the record.
+    /// Calls the stage's error handler. Fails unless that skips the record.
     pub(crate) fn handle(&mut self, stage: Stage, row: Option<(&[u8], Option<&[u8]>)>, error: &BoxError) -> Result<(), StreamsError> {
         if error.is::<Unavailable>() {
             return Err(self.stop(StreamsError::Unavailable(error.to_string())));

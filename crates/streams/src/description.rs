@@ -1,4 +1,4 @@
-//! A topology without its closures: the topics and stores that the group and the runtime must know.
+//! A topology's topics and stores without its closures, for the group protocol and the runtime.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -17,7 +17,7 @@ pub(crate) struct Description {
     pub subtopologies: Vec<Subtopology>,
     /// Every topic that an operator writes, except changelogs.
     pub sinks: Vec<TopicDescription>,
-    /// Also those that turned out not to be needed, which no sub-topology lists.
+    /// Includes unused stores, which no sub-topology lists.
     pub stores: Vec<StoreDescription>,
     pub registers: Vec<RegisterDescription>,
 }
@@ -25,8 +25,8 @@ pub(crate) struct Description {
 /// Operators that pass records to each other without a topic between them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subtopology {
-    /// It fills one global table. It is not part of the group: each process runs a task for every
-    /// partition, and all those tasks share one `ByteStore`.
+    /// Whether it feeds a global table. Each process then runs all partitions outside the group,
+    /// with one shared `ByteStore`.
     pub global: bool,
     /// A task names its inputs by their index here.
     pub inputs: Vec<TopicDescription>,
@@ -42,34 +42,33 @@ pub(crate) struct Subtopology {
 pub(crate) struct TopicDescription {
     pub name: String,
     pub naming: Naming,
-    /// It is a repartition topic.
+    /// Whether this is a repartition topic.
     pub internal: bool,
     /// The number of partitions that the user gave a repartition topic.
     pub partitions: Option<i32>,
-    /// The window in its keys.
+    /// The kind of window in the topic's keys.
     pub shape: Shape,
-    /// What has placed the keys of an input, if not murmur2.
+    /// An input's custom partitioner. `None` means murmur2.
     pub partitioner: Option<AnyPartitioner>,
 }
 
-/// What the name in a `TopicDescription` is. Only a fixed one is valid for a topic.
+/// How to interpret a `TopicDescription`'s name. Only `Fixed` is a real topic name.
 #[derive(Clone, Debug)]
 pub(crate) enum Naming {
     Fixed,
-    /// An input that stands for all topics that match. A task has one more input for each of them.
+    /// A pattern subscription. A task gets one more input for each matching topic.
     Pattern(Pattern),
     /// A sink whose records each name their topic.
     Chosen,
 }
 
 impl Subtopology {
-    /// What places the keys of its stores, if not murmur2. `check_partitioners` sees that its
-    /// inputs agree.
+    /// The inputs' custom partitioner, on which `check_partitioners` ensures that they agree.
     pub(crate) fn partitioner(&self) -> Option<&AnyPartitioner> {
         self.inputs.first()?.partitioner.as_ref()
     }
 
-    /// Refuses inputs that share state while their equal keys may be in different tasks.
+    /// Rejects inputs that share state but are not co-partitioned.
     pub(crate) fn check_partitioners(&self) -> Result<(), String> {
         match self.inputs.iter().find(|input| input.partitioner.as_ref() != self.partitioner()) {
             Some(other) if !self.stores.is_empty() => Err(format!(
@@ -83,7 +82,7 @@ impl Subtopology {
 }
 
 impl TopicDescription {
-    /// A topic of the user's, with its keys placed by murmur2.
+    /// A user topic with the default partitioner.
     pub(crate) fn external(name: &str, shape: Shape) -> TopicDescription {
         TopicDescription { name: name.to_owned(), naming: Naming::Fixed, internal: false, partitions: None, shape, partitioner: None }
     }
@@ -134,7 +133,7 @@ pub(crate) struct StoreDescription {
     pub name: String,
     pub kind: StoreKind,
     pub changelog: Changelog,
-    /// The topic that the store's formats are told: its changelog, even if it has none.
+    /// The topic name passed to the serdes: the changelog's, even if logging is off.
     pub format_topic: String,
     pub cached: bool,
     pub retention_ms: i64,
@@ -163,7 +162,7 @@ impl StoreDescription {
     }
 }
 
-/// A number that each task keeps for an operator: an index into `Description::registers`.
+/// Identifies a per-task `i64` of an operator, by its index in `Description::registers`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Register(pub usize);
 
@@ -175,8 +174,7 @@ pub(crate) struct RegisterDescription {
 }
 
 impl Description {
-    /// The number of partitions of each topic that is read or written, as a broker works it out from
-    /// those of the topics that are not internal.
+    /// Derives every topic's partition count from those of the external topics, as a broker does.
     pub(crate) fn partition_counts(&self, external: impl Fn(&str) -> usize) -> Result<HashMap<String, usize>, StreamsError> {
         let topics = || self.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs).chain(&self.sinks);
         let fixed = |topic: &TopicDescription| {

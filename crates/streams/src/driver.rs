@@ -37,11 +37,11 @@ pub struct RawRecord {
     pub value: Option<Bytes>,
     /// Milliseconds since 1970.
     pub timestamp: i64,
-    /// In their order. A name may come more than once.
+    /// The headers, in order. A name may repeat.
     pub headers: Vec<RecordHeader>,
-    /// A record that is sent without one goes where murmur2 puts its key, or with a null key to 0.
+    /// With `None`, a sent record is partitioned by murmur2, or goes to 0 if its key is null.
     pub partition: Option<i32>,
-    /// The driver sets it.
+    /// The offset, which the driver assigns.
     pub offset: i64,
 }
 
@@ -123,8 +123,7 @@ impl TestDriver {
         or_panic(TestDriver::named("test", topology))
     }
 
-    /// As [`new`](Self::new), with the id that begins the names of internal topics. It returns a
-    /// wrong topology's error.
+    /// Like [`new`](Self::new), with an application id. Returns an error for an invalid topology.
     pub fn named(application_id: &str, topology: impl FnOnce(&Topology)) -> Result<TestDriver, StreamsError> {
         Ok(TestDriver {
             plan: Topology::build(application_id, topology)?,
@@ -161,7 +160,7 @@ impl TestDriver {
         self
     }
 
-    /// Commits only after so many records, counting those of repartition topics, or before a test
+    /// Commits only after this many records, counting those of repartition topics, or before a test
     /// reads a result. Until then a cache holds its changes, and a crash loses work.
     pub fn commit_every(mut self, records: usize) -> TestDriver {
         self.commit_every = records;
@@ -250,7 +249,7 @@ impl TestDriver {
         }
     }
 
-    /// Commits, and processes what that brings forth, until nothing is left.
+    /// Commits and processes the resulting records, until none are left.
     pub fn commit(&mut self) -> Result<(), StreamsError> {
         self.guarded(|driver| {
             driver.commit_once()?;
@@ -314,7 +313,7 @@ impl TestDriver {
         })
     }
 
-    /// A record that is processed again after a crash counts again.
+    /// Returns the counters. A record that is reprocessed after a crash counts again.
     pub fn counters(&self) -> Counters {
         self.counters
     }
@@ -563,7 +562,7 @@ impl TestDriver {
         for (topic, record) in std::mem::take(&mut self.uncommitted) {
             self.append(&topic, record);
         }
-        // A commit may have interrupted a burst.
+        // Resume any deferred work that the commit interrupted.
         changed.into_iter().try_for_each(|at| self.run(at))?;
         if self.uncommitted.is_empty() { Ok(()) } else { self.commit_once() }
     }

@@ -1,4 +1,4 @@
-//! What can go wrong in an application, and what an error handler sees and answers.
+//! Application errors, and the stages at which a record can fail.
 
 use std::fmt;
 
@@ -23,7 +23,7 @@ pub enum StreamsError {
     Record {
         /// Where it failed.
         stage: Stage,
-        /// The topic that it was read from, or for a timer's result the one that refused it.
+        /// The source topic, or for a timer's output the topic that rejected it.
         topic: String,
         /// The task's partition.
         partition: i32,
@@ -35,10 +35,10 @@ pub enum StreamsError {
     /// A store cannot be read or written, or is full.
     #[error("{0}")]
     State(String),
-    /// Something that the work needs cannot be reached now. A later try may succeed.
+    /// A dependency is unreachable. A retry may succeed.
     #[error("{0}")]
     Unavailable(String),
-    /// The cluster refuses the application, or its topics do not fit. Another try would fail too.
+    /// The cluster rejects the application, or its topics are incompatible. Not retriable.
     #[error("{0}")]
     Cluster(String),
 }
@@ -50,7 +50,7 @@ pub enum StreamsError {
 pub struct Unavailable(BoxError);
 
 impl Unavailable {
-    /// Marks an error as one that may pass.
+    /// Marks an error as transient.
     pub fn new(cause: impl Into<BoxError>) -> Unavailable {
         Unavailable(cause.into())
     }
@@ -64,7 +64,7 @@ pub enum Stage {
     Deserialization,
     /// A closure returned an error or panicked.
     Processing,
-    /// A result cannot be turned into bytes, or its topic refuses it or does not exist.
+    /// A result cannot be serialized, or its topic rejects it or does not exist.
     Production,
 }
 

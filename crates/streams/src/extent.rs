@@ -1,10 +1,9 @@
-//! Keys and values that share one buffer, so that a record costs no allocation and no count of
-//! references.
+//! Keys and values in a shared buffer, without per-record allocation or reference counting.
 
 /// The bytes of a key and of a value. `None` is null.
 pub(crate) type Pair<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 
-/// Where a buffer has the key of a record, and its value behind that. The default has neither.
+/// The position of a record's key and value in a buffer. By default both are null.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Extent {
     pub start: usize,

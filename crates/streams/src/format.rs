@@ -11,8 +11,7 @@ use crate::time::millis;
 type Write<T> = dyn Fn(&str, &T, &mut Vec<u8>) -> Result<bool, BoxError> + Send + Sync;
 type Read<T> = dyn Fn(&str, Option<&[u8]>) -> Result<Option<T>, BoxError> + Send + Sync;
 
-/// How keys or values of one type turn into bytes and back. Most programs never name it, because a
-/// [`Codec`](crate::Codec) gives a type its format.
+/// A serializer and deserializer for one type. Usually derived from a [`Codec`](crate::Codec).
 #[doc(alias = "Serde")]
 pub struct Format<T> {
     write: Arc<Write<T>>,
@@ -21,7 +20,7 @@ pub struct Format<T> {
     pub(crate) order: Order,
 }
 
-/// The window that follows a key's own bytes.
+/// The window suffix of a serialized key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
     Plain,
@@ -82,7 +81,7 @@ impl<T: 'static> Format<T> {
         Format { write: Arc::new(write), read: Arc::new(read), shape: Shape::Plain, order: Order::Bytes }
     }
 
-    /// The same bytes for another type. Windowed keys are still partitioned by the key alone.
+    /// Adapts the format to another type. Windowed keys are still partitioned by the key alone.
     pub fn map<U: 'static>(
         self,
         into: impl Fn(T) -> U + Send + Sync + 'static,

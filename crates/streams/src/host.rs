@@ -1,39 +1,34 @@
-//! What a server may ask of the applications that it runs for others.
+//! Hooks for a server, such as the SQL server, that hosts applications.
 
 use ottla_wire::common::uuid::Uuid;
 
-/// The server around an application. Under one, `latest` never moves an offset that is out of range:
-/// the input goes on with its oldest record.
+/// The server that hosts an application. With a host, an out-of-range offset always resets to the
+/// earliest record, even with `latest`.
 pub trait Host: Send + Sync {
-    /// Calls `work` once. All that the application does on the threads for tasks passes here.
+    /// Wraps all work on the task threads. Must call `work` once.
     fn run(&self, work: &mut dyn FnMut());
 
-    /// Returns whether the application begins paused. A pause after its start would come too late
-    /// for the first records.
+    /// Whether the application starts paused. Pausing it later would let some records through.
     fn starts_paused(&self) -> bool;
 
-    /// Returns where to begin in a partition for which the group has no offset. It counts as if it
-    /// had been committed.
+    /// The starting offset for a partition without a committed one. It is treated as committed.
     fn first_offset(&self, topic_id: Uuid, partition: i32) -> Option<i64>;
 
-    /// Returns what tells this application from an earlier one with the same id, whose copy of the
-    /// offsets it must not use.
+    /// Distinguishes applications with the same id, so that stale local offsets are not reused.
     fn origin(&self) -> Option<Uuid>;
 
-    /// Returns the `cleanup.policy` that the outputs need, if the brokers' defaults will not do.
-    /// The brokers must then not create one.
+    /// The `cleanup.policy` that output topics need. If set, they must not be auto-created.
     fn output_policy(&self) -> Option<&str>;
 
-    /// Returns another value for a record that operators must not see as it is.
+    /// Returns a masked value for a record that operators must not see in full.
     fn screen(&self, key: &[u8], value: &[u8]) -> Option<Vec<u8>>;
 
-    /// Returns the name of a limit, and the bytes that it allows the results and the changes of
-    /// state which one record causes. A task holds them all until it has finished the record.
+    /// The config name and size of the limit on one record's buffered outputs and state changes.
     fn memory_limit(&self) -> (&'static str, usize);
 
-    /// Returns whether nobody waits for the rest of a record's results.
+    /// Whether the host has cancelled the current record.
     fn has_given_up(&self) -> bool;
 
-    /// Says that consumers may have got results which a new start will write again.
+    /// Reports that a restart will duplicate results that consumers may have seen.
     fn note_repeats(&self);
 }

@@ -1,4 +1,4 @@
-//! Where a range of keys is in a store.
+//! Maps a range of keys to byte ranges in a store.
 //!
 //! The bytes of negative numbers come after all others, so a range of numbers may be two spans.
 
@@ -8,7 +8,6 @@ use crate::buffer::Span;
 use crate::layout::{INDEX, prefixed, rows_of};
 use crate::order::{Order, SIGN};
 
-/// A part of a range of keys.
 #[derive(Clone)]
 pub(crate) struct Stretch {
     pub span: Span,
@@ -19,8 +18,7 @@ pub(crate) struct Stretch {
 type KeyBound = Bound<Vec<u8>>;
 
 impl Order {
-    /// The parts of a store that hold the keys between two bounds, with the smallest keys first. A
-    /// range without any bound is the whole store, in the order of its bytes.
+    /// Returns the byte ranges for a key range, in key order. An unbounded range is in byte order.
     pub(crate) fn stretches(self, from: KeyBound, to: KeyBound, versioned: bool) -> Vec<Stretch> {
         let stretch = |(from, to, reverse)| Stretch { span: span(from, to, versioned), reverse };
         self.split_at_zero(from, to).into_iter().map(stretch).filter(|stretch| !stretch.span.is_empty()).collect()
@@ -65,7 +63,7 @@ fn span(from: KeyBound, to: KeyBound, versioned: bool) -> Span {
     Span { from, to }
 }
 
-/// Turns a bound of keys into one of their bytes.
+/// Serializes a key bound.
 pub(crate) fn encoded<K, E>(bound: Bound<&K>, encode: impl FnOnce(&K) -> Result<Vec<u8>, E>) -> Result<KeyBound, E> {
     Ok(match bound {
         Included(key) => Included(encode(key)?),

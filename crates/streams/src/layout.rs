@@ -1,4 +1,4 @@
-//! The keys and values of stores, and how they turn into the bytes of Java's changelogs.
+//! The byte layout of stores, and its mapping to Java's changelog format.
 //!
 //! Every value is `timestamp:8 value`. A key-value store has the record's key. A store with times
 //! has two entries for a row: `00 key time:8 extra` holds the value, and `01 time:8 key extra` finds
@@ -44,7 +44,7 @@ impl<'a> Fields<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// Bytes after their length. A negative length is null.
+    /// Reads length-prefixed bytes. A negative length is null.
     pub(crate) fn sized(&mut self) -> Result<Option<&'a [u8]>, StreamsError> {
         usize::try_from(self.i32()?).ok().map(|length| self.take(length)).transpose()
     }
@@ -99,7 +99,7 @@ pub(crate) fn prefixed(prefix: Vec<u8>) -> Span {
     Span { from: prefix, to }
 }
 
-/// The key of a row in a store with times.
+/// The key of a row in a time-indexed store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TimedKey<B = Vec<u8>> {
     pub key: B,
@@ -126,7 +126,7 @@ impl<B: AsRef<[u8]>> TimedKey<B> {
         out
     }
 
-    /// As `WindowKeySchema` and `SessionKeySchema` write it.
+    /// The changelog key, as `WindowKeySchema` and `SessionKeySchema` write it.
     pub(crate) fn logged(&self, kind: StoreKind) -> Vec<u8> {
         let extra = self.extra.to_be_bytes();
         [self.key.as_ref(), &self.time.to_be_bytes(), if kind == StoreKind::Sessions { &extra } else { &extra[4..] }].concat()
@@ -155,7 +155,7 @@ impl<'a> TimedKey<&'a [u8]> {
     }
 }
 
-/// What all rows of one key start with.
+/// The common prefix of all rows of one key.
 pub(crate) fn rows_of(key: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(key.len() + 32);
     out.push(ROW);

@@ -6,7 +6,7 @@
 //!
 //! | To | Use |
 //! |---|---|
-//! | name a topic, and give its types bytes | [`Topic`], [`Json`], [`AsJson`], [`Codec`], [`Format`] |
+//! | name a topic, and serialize its types | [`Topic`], [`Json`], [`AsJson`], [`Codec`], [`Format`] |
 //! | read topics | [`Topology`] |
 //! | filter, map, join | [`Stream`], [`Table`], [`GlobalTable`] |
 //! | count and add up | [`GroupedStream`], [`GroupedTable`], [`Tumbling`], [`Sessions`] |
@@ -25,7 +25,7 @@
 
 #![warn(missing_docs)]
 
-// What programs write.
+// The public API.
 mod batch;
 mod codec;
 mod composite;
@@ -41,7 +41,7 @@ mod time;
 mod topic;
 mod topology;
 
-// What runs it.
+// The implementation.
 mod background;
 mod buffer;
 mod byte_store;
@@ -92,7 +92,7 @@ pub use self::time::TimeUnits;
 pub use self::topic::{Store, Topic};
 pub use self::topology::{Topology, TopologyDescription};
 
-/// What the server of SQL needs. It carries no promise.
+/// Internals for the SQL server. Not a stable API.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::dsl::shortcut::{Passage, shortcut};

@@ -1,5 +1,4 @@
-//! Topics whose names are known only at run time: those that match a pattern, and those that
-//! records choose.
+//! Topics known only at run time: pattern subscriptions and dynamically routed outputs.
 
 use ottla_wire::common::inert;
 use ottla_wire::common::pattern::Pattern;
@@ -8,7 +7,7 @@ use ottla_wire::common::topic_name;
 use crate::description::{Description, Naming, TopicDescription};
 use crate::error::StreamsError;
 
-/// How the names of repartition topics end, in Java too.
+/// The name suffixes of repartition topics, as in Java.
 const REPARTITION_ENDINGS: [&str; 3] = ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
 
 /// The indexes of a sub-topology, and of its input that is a pattern.
@@ -34,8 +33,7 @@ impl Description {
         &self.subtopologies[subtopology].inputs[input].name
     }
 
-    /// Returns the pattern that reads a topic. None reads Kafka's or the application's internal
-    /// topics.
+    /// Returns the pattern that matches a topic. Internal topics never match.
     pub(crate) fn matching(&self, topic: &str) -> Result<Option<PatternInput>, StreamsError> {
         let mut found = None;
         for (input, pattern) in self.patterns() {
@@ -57,7 +55,7 @@ impl Description {
         self.matching(topic) != Ok(None)
     }
 
-    /// Also those that an earlier version of the topology has left count as internal.
+    /// Includes the internal topics left by earlier versions of the topology.
     pub(crate) fn is_internal(&self, topic: &str) -> bool {
         topic_name::is_internal(topic) || self.is_repartition(topic) || self.is_own(topic, "-changelog")
     }
@@ -72,7 +70,7 @@ impl Description {
         topic.strip_prefix(&self.application_id).is_some_and(|rest| rest.starts_with('-') && rest.ends_with(ending))
     }
 
-    /// Refuses a pattern that matches a topic which the topology names, or that leads to state.
+    /// Rejects a pattern that matches an explicitly named topic, or that feeds a store.
     pub(crate) fn check_patterns(&self) -> Result<(), String> {
         let inputs = self.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs).map(|input| (input, "reads by its name"));
         for (topic, use_) in inputs.chain(self.sinks.iter().map(|sink| (sink, "writes"))).filter(|(topic, _)| topic.is_fixed()) {
@@ -92,7 +90,7 @@ impl Description {
         Ok(())
     }
 
-    /// Returns why a record must not choose this topic.
+    /// Checks that a record may be routed to this topic.
     pub(crate) fn check_chosen(&self, topic: &str) -> Result<(), String> {
         topic_name::validate(topic).map_err(|cause| inert::line(&cause).to_string())?;
         if self.is_internal(topic) {

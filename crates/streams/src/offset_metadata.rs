@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::layout::{Fields, put_sized};
 
-/// As the partition's time, this says that the metadata has none of the task's times.
+/// A partition time that marks metadata without stream times.
 const NO_TIMES: i64 = i64::MIN;
 
 pub(crate) fn encode(partition_time: i64, numbers: &[(&str, i64)]) -> String {
@@ -21,7 +21,7 @@ pub(crate) fn encode(partition_time: i64, numbers: &[(&str, i64)]) -> String {
     STANDARD.encode(out)
 }
 
-/// Adds a number, also to metadata that has no times.
+/// Adds a named number to the metadata, whether or not it has stream times.
 pub(crate) fn with_number(metadata: &str, name: &str, number: i64) -> String {
     let (time, numbers) = parse(metadata).unwrap_or((NO_TIMES, Vec::new()));
     encode(time, &Vec::from_iter(numbers.iter().map(|(name, number)| (name.as_str(), *number)).chain([(name, number)])))
@@ -37,7 +37,7 @@ pub(crate) fn with_times(metadata: &str) -> String {
     encode(-1, &Vec::from_iter(numbers.iter().map(|(name, number)| (name.as_str(), *number))))
 }
 
-/// Returns the partition's time and the named numbers, or `None` if no task has put its times there.
+/// Returns the partition time and the named numbers, or `None` without stream times.
 pub(crate) fn decode(metadata: &str) -> Option<(i64, Vec<(String, i64)>)> {
     parse(metadata).filter(|(time, _)| *time != NO_TIMES)
 }

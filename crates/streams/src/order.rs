@@ -1,13 +1,12 @@
 //! How the bytes of keys sort.
 //!
-//! Stores keep Java's bytes, in which negative numbers come after all others, and negative floats
-//! run backwards.
+//! Stores use Java's encoding: negative numbers sort last, and negative floats in reverse.
 
 use std::any::TypeId;
 
 pub(crate) const SIGN: u8 = 0x80;
 
-/// What the bytes of a format are. A number has its width in bytes.
+/// How a format's bytes sort. Numeric variants hold the width in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     Bytes,
@@ -54,7 +53,7 @@ impl Order {
         self.flip(bytes, 0);
     }
 
-    /// `negative` is the first bit that a negative number has before the change.
+    /// `negative` is the sign bit of a negative number before the flip.
     fn flip(self, bytes: &mut [u8], negative: u8) {
         match self {
             Order::Float(_) if bytes[0] & SIGN == negative => bytes.iter_mut().for_each(|byte| *byte = !*byte),

@@ -1,12 +1,11 @@
-//! Places keys in partitions by another rule than murmur2.
+//! Custom partitioners.
 
 use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// Gives each key a number, whose remainder by a topic's number of partitions is the key's
-/// partition.
+/// A custom partitioner: a key's partition is its number modulo the partition count.
 ///
 /// Use it with [`Topic::partitioner`](crate::Topic::partitioner) and
 /// [`Stream::repartition_by`](crate::Stream::repartition_by). Topics that meet in a join or a store

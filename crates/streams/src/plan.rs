@@ -1,4 +1,4 @@
-//! A topology that is ready to run: its description, and the closures where a task enters it.
+//! A compiled topology: its description, and the closures that tasks call.
 
 use std::sync::Arc;
 
@@ -26,26 +26,25 @@ pub(crate) struct Timer {
     pub by_clock: bool,
     pub interval_ms: i64,
     pub next: Register,
-    /// Gets the stream time, or the clock's.
+    /// Called with the stream time or the wall-clock time.
     pub fire: TimeHook,
 }
 
-/// An operator that holds rows until its time reaches them.
+/// An operator that buffers rows until stream time reaches them.
 pub(crate) struct Waiting {
     /// How long the task must be idle before the clock moves the operator's time.
     pub idle_ms: Option<i64>,
-    /// Moves the time on by so many milliseconds, and releases what is due. A task starts with 0.
+    /// Advances time by the given ms and emits what is due. Called with 0 when a task starts.
     pub advance: TimeHook,
 }
 
-/// The entries of one sub-topology.
 #[derive(Default)]
 pub(crate) struct Entries {
     /// In the order of `Subtopology::inputs`.
     pub sources: Vec<Source>,
     pub timers: Vec<Timer>,
     pub waiting: Vec<Waiting>,
-    /// The operators that hold rows until the input ends, each with its turn among all of the topology.
+    /// The operators that flush at the end of input, each with its topology-wide order.
     pub endings: Vec<(usize, TimeHook)>,
 }
 
@@ -55,7 +54,7 @@ pub(crate) struct StoreHooks {
     pub read_source: Option<RowReader>,
 }
 
-/// `Topology::build` makes it, and all tasks of the application share it.
+/// A compiled topology, shared by all tasks of the application.
 pub(crate) struct Plan {
     pub description: Arc<Description>,
     pub entries: Vec<Entries>,

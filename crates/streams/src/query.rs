@@ -13,7 +13,7 @@ use crate::key_range::{Stretch, encoded};
 use crate::layout::{INDEX, ROW, TimedKey, between, leading_time, prefixed, rows_of, unstamped};
 use crate::topic::Store;
 
-/// An iterator reads so many rows at once, and holds no lock between them.
+/// The number of rows that an iterator reads at a time. No lock is held between pages.
 const PAGE: usize = 256;
 
 /// A row of a store.
@@ -30,7 +30,7 @@ pub struct Entry<K, V> {
     pub partition: i32,
 }
 
-/// The rows of a query. They come partition by partition, and in each in the order of their keys.
+/// The rows of a store query, by partition and then in key order.
 pub type Entries<K, V> = Box<dyn Iterator<Item = Result<Entry<K, V>, StreamsError>> + Send>;
 
 /// The committed rows of the partitions of a store that this process has. For windows and sessions,

@@ -1,8 +1,7 @@
-//! The records that wait in one input of a task.
+//! The record queue of one task input.
 //!
-//! Their bytes lie in two buffers. Records leave from the front one, which never changes, so that
-//! the task can share it with what may still fail. New records go to the back one. When the front
-//! has no record left, the two change places.
+//! It is double-buffered: records are pushed to the back buffer and popped from the immutable front
+//! one, which error handlers share. They swap when the front is drained.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use ottla_wire::protocol::batch::RecordHeader;
 use crate::extent::{Extent, Pair};
 use crate::record::Headers;
 
-/// An empty queue gives back a buffer that is larger.
+/// An empty queue frees buffers above this size.
 const IDLE_BYTES: usize = 4 << 10;
 
 #[derive(Clone, Copy)]
@@ -26,7 +25,7 @@ pub(crate) struct Queued {
 #[derive(Default)]
 pub(crate) struct Queue {
     records: VecDeque<Queued>,
-    /// Those of the few records that have any.
+    /// The headers of the queued records that have any.
     headers: VecDeque<Arc<[RecordHeader]>>,
     front: Arc<Vec<u8>>,
     /// How many of the records have their bytes in `front`.
@@ -117,7 +116,7 @@ impl SourceBytes {
         SourceBytes { buffer: Some(Arc::new(buffer)), extent }
     }
 
-    /// The next record is mostly in the same buffer, whose count then stays as it is.
+    /// Avoids a reference count update if the buffer is unchanged, as it usually is.
     #[inline]
     pub(crate) fn set(&mut self, buffer: &Arc<Vec<u8>>, extent: Extent) {
         if !self.buffer.as_ref().is_some_and(|own| Arc::ptr_eq(own, buffer)) {
@@ -126,7 +125,7 @@ impl SourceBytes {
         self.extent = extent;
     }
 
-    /// Has no record any more, but keeps the buffer for the next one.
+    /// Clears the record, but keeps the buffer for the next one.
     pub(crate) fn unset(&mut self) {
         self.extent = Extent::default();
     }

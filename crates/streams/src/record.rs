@@ -1,4 +1,4 @@
-//! What surrounds a record's key and value, and the records that a task has written.
+//! Record metadata, and a task's output buffer.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::extent::{Extent, Pair};
 use crate::format::Shape;
 use crate::partitioner::partition_for_number;
 
-/// The place, timestamp and headers of the record that is being processed.
+/// The source position, timestamp and headers of the record that is being processed.
 #[derive(Clone, Debug)]
 pub struct RecordContext {
     pub(crate) topic: Arc<str>,
@@ -95,7 +95,7 @@ pub(crate) enum Placement {
     },
 }
 
-/// What a record chooses for itself, instead of leaving it to its sink.
+/// A record's overrides of its sink's topic and partition.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Route<'a> {
     /// The topic, with the window in its keys.
@@ -104,20 +104,18 @@ pub(crate) struct Route<'a> {
     pub number: Option<u32>,
 }
 
-/// Where a written record goes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Address<'a> {
     pub destination: Destination,
-    /// The topic, if the sink's records choose theirs.
+    /// The topic, if it is chosen per record.
     pub chosen: Option<&'a str>,
     pub placement: Placement,
 }
 
-/// A record that a task has written.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Output<'a> {
     pub destination: Destination,
-    /// The topic, if the sink's records choose theirs.
+    /// The topic, if it is chosen per record.
     pub chosen: Option<&'a str>,
     pub placement: Placement,
     pub key: Option<&'a [u8]>,
@@ -139,13 +137,13 @@ impl Output<'_> {
     }
 }
 
-/// What a written record mostly has in common with the one before it.
+/// The metadata that consecutive output records usually share.
 struct Envelope {
     destination: Destination,
     chosen: Option<Box<str>>,
     placement: Placement,
     headers: Headers,
-    /// The topic of its origin.
+    /// The input record's topic.
     source: Arc<str>,
 }
 
@@ -161,7 +159,7 @@ struct Written {
     envelope: usize,
     extent: Extent,
     timestamp: i64,
-    /// The offset of its origin.
+    /// The input record's offset.
     offset: i64,
 }
 

@@ -29,7 +29,7 @@ impl<T: 'static> Format<T> {
     }
 }
 
-/// A registry that is down, or refuses the login, says nothing about the record.
+/// Registry outages and authentication failures are not the record's fault.
 fn classify(error: SerdesError) -> BoxError {
     let refused = matches!(error, SerdesError::Protocol(_) | SerdesError::Registry { status: 401 | 403, .. });
     if refused || error.is_retriable() { Unavailable::new(error).into() } else { error.into() }

@@ -1,4 +1,4 @@
-//! The properties that a task obeys, its error handlers, and what it counts.
+//! Task settings, error handlers and counters.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::record::RecordContext;
 pub struct Failure<'a> {
     /// Where it failed.
     pub stage: Stage,
-    /// Its place, timestamp and headers.
+    /// Its source position, timestamp and headers.
     pub record: &'a RecordContext,
     /// The bytes of the source record. If a store released the record, they are the row's bytes.
     pub key: Option<&'a [u8]>,
@@ -38,13 +38,13 @@ pub(crate) type Handler = Arc<dyn Fn(&Failure<'_>) -> Response + Send + Sync>;
 /// What all tasks of an application share.
 #[derive(Clone)]
 pub(crate) struct Settings {
-    /// The most that one task's cache holds. With 0 a task forwards every change.
+    /// The cache size per task. With 0, every change is forwarded.
     pub cache_bytes: usize,
     /// -1 never waits for an empty partition.
     pub max_task_idle_ms: i64,
-    /// Reproduces the faults of Java that docs/rust/streams.md lists.
+    /// Reproduces the Kafka Streams bugs that docs/rust/streams.md lists.
     pub compat: bool,
-    /// Java's stores in memory lose more final results than those in RocksDB, which are its default.
+    /// Imitates Java's in-memory stores, which lose more final results than its default, RocksDB.
     pub compat_in_memory: bool,
     /// False for an application that keeps no changelogs.
     pub logged: bool,
@@ -55,7 +55,7 @@ pub(crate) struct Settings {
     pub on_processing_error: Handler,
     pub on_production_error: Handler,
     pub host: Option<Arc<dyn Host>>,
-    /// What the outputs and the write buffer of a task may take before it fails.
+    /// The memory limit for a task's outputs and write buffer. Exceeding it fails the task.
     pub max_held_bytes: usize,
 }
 
@@ -123,7 +123,7 @@ impl Settings {
     }
 }
 
-/// How many records met each fate, since the application started.
+/// Record counts by outcome, since the application started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counters {

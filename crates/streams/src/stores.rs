@@ -1,4 +1,4 @@
-//! The rules of each kind of store, on bytes: indexes, expiry, versions, and the restore.
+//! Byte-level logic of each store kind: indexes, expiry, versions and restoration.
 
 use std::collections::VecDeque;
 
@@ -15,7 +15,7 @@ use crate::record::{RecordContext, headers};
 type Result<T> = std::result::Result<T, StreamsError>;
 type Page = Vec<(Blob, Blob)>;
 
-/// Walks a span while the store may be written. It reads ahead, at first little.
+/// Iterates over a key range with growing read-ahead, and allows writes meanwhile.
 pub(crate) struct Cursor {
     store: usize,
     rest: Option<Span>,
@@ -48,7 +48,7 @@ impl Cursor {
     }
 }
 
-/// Takes the entries for one step of a burst. Returns the rest of the span if there may be more.
+/// Reads one bounded batch of entries. Also returns the remaining range, if there may be more.
 pub(crate) fn burst(cx: &mut Cx, store: usize, mut span: Span) -> Result<(Page, Option<Span>)> {
     let page = cx.page(store, &span, false, BURST)?;
     let Some((last, _)) = page.get(BURST - 1) else { return Ok((page, None)) };
@@ -69,7 +69,7 @@ pub(crate) fn timed_rows(cx: &Cx, store: usize, key: &[u8], first: i64, last: i6
     between(&rows_of(key), first.max(expired(cx, store).saturating_add(1)), last)
 }
 
-/// Moves the store's time, and keeps the index. Returns false if the row has expired already.
+/// Advances the store's time and updates its index. Returns false for an expired row.
 fn admit(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, existed: Option<bool>, exists: bool) -> bool {
     cx.state.raise(cx.description.stores[store].time, key.time);
     let is_live = key.time > expired(cx, store);
@@ -84,7 +84,7 @@ fn index(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, may_exist: bool, exis
     cx.state.lower(cx.description.stores[store].oldest, key.time);
 }
 
-/// Reads the key of a changelog's record for a store whose rows expire. Returns `None` if this one has.
+/// Parses a changelog key of an expiring store. Returns `None` if the row has expired.
 ///
 /// A changelog that is ahead of the offsets must not move the store's time: the records that are
 /// processed again would find their windows gone.
@@ -141,7 +141,7 @@ fn expire_span(cx: &mut Cx, store: usize, span: Span) -> Result<()> {
     Ok(())
 }
 
-/// The last version of a key up to `time`, with its timestamp. That of a deletion is empty.
+/// The latest version of a key at `time`, with its timestamp. A tombstone's value is empty.
 fn last_version(cx: &mut Cx, store: usize, key: &[u8], time: i64) -> Result<Option<(i64, Blob)>> {
     let last = cx.page(store, &between(&rows_of(key), 0, time), true, 1)?.pop();
     last.map(|(row, stored)| Ok((TimedKey::parse(&row)?.time, stored))).transpose()
@@ -251,7 +251,7 @@ pub(crate) fn account(cx: &mut Cx, store: usize, key: &[u8], old: Option<&Buffer
     Ok(())
 }
 
-/// The key of a record that has found no partner.
+/// The store key of an unmatched join record.
 pub(crate) fn unmatched_key(left: bool, timestamp: i64, key: &[u8]) -> Vec<u8> {
     [&[u8::from(left)], &sortable(timestamp)[..], key].concat()
 }

@@ -1,4 +1,4 @@
-//! One partition of one sub-topology: records and the clock go in, records and store writes come out.
+//! A stream task: turns one partition's input records into outputs and store writes.
 //!
 //! A task does no I/O but to read its committed `ByteStore`. Its owner drives it like this:
 //!
@@ -120,7 +120,7 @@ pub(crate) struct Task {
     changed: bool,
     /// When the task last had a record or lag.
     busy_at: i64,
-    /// How much of the time since then each waiting operator has been given.
+    /// The idle time already applied to each buffering operator.
     idle_given: Vec<i64>,
 }
 
@@ -150,8 +150,7 @@ impl Task {
         }
     }
 
-    /// Says where the futures of `map_async` run, and whom to wake when one is done. Without a
-    /// runtime they run on a thread of the library's.
+    /// Sets the runtime (default: the library's own thread) and the waker for `map_async`.
     pub(crate) fn set_async(&mut self, runtime: Option<Handle>, waker: Waker) {
         (self.runtime, self.waker) = (runtime, waker);
     }
@@ -165,13 +164,12 @@ impl Task {
         })
     }
 
-    /// The topic of each input, after its index in the sub-topology.
+    /// Returns each input's sub-topology index and topic.
     pub(crate) fn sources(&self) -> impl Iterator<Item = (usize, &str)> {
         self.inputs.iter().map(|input| (input.source, &*input.topic))
     }
 
-    /// Tells the number of partitions of an input's topic, so that the task can warn of keys that
-    /// another partitioner has placed.
+    /// Sets an input's partition count, which enables the warning about misplaced keys.
     pub(crate) fn set_partitions(&mut self, input: usize, partitions: usize) {
         let subtopology = &self.plan.description.subtopologies[self.subtopology];
         let meets_murmur2 = |group: &Vec<usize>| group.contains(&input) && group.iter().any(|other| subtopology.inputs[*other].internal);
@@ -268,7 +266,7 @@ impl Task {
         self.push_copy(input, offset, timestamp, (key.as_deref(), value.as_deref()), headers(list));
     }
 
-    /// As `push`, for a record whose bytes are only lent.
+    /// Like `push`, for borrowed bytes.
     #[inline(always)]
     pub(crate) fn push_copy(&mut self, input: usize, offset: i64, timestamp: i64, (key, value): Pair<'_>, headers: Headers) {
         let shown = self.cx.settings.host.as_ref().and_then(|host| host.screen(key?, value?));
@@ -298,20 +296,19 @@ impl Task {
         self.push(input, record);
     }
 
-    /// Tells the offset of the next fetch, which is past the markers and aborted records.
+    /// Sets an input's fetch position, which is past markers and aborted records.
     pub(crate) fn advance(&mut self, input: usize, position: i64) {
         let input = &mut self.inputs[input];
         self.changed |= input.position.is_some_and(|known| known < position);
         input.position = input.position.max(Some(position));
     }
 
-    /// Tells how many offsets the input has after all that was pushed. `None` is unknown.
+    /// Sets an input's lag after the pushed records. `None` is unknown.
     pub(crate) fn set_lag(&mut self, input: usize, lag: Option<i64>) {
         self.inputs[input].lag = lag;
         self.inputs[input].trim();
     }
 
-    /// The lag that an input was last told.
     pub(crate) fn lag(&self, input: usize) -> Option<i64> {
         self.inputs[input].lag
     }
@@ -321,17 +318,15 @@ impl Task {
         self.inputs.iter().any(|input| !input.queue.is_empty() || input.lag != Some(0))
     }
 
-    /// The number of an input's records that wait.
     pub(crate) fn queued(&self, input: usize) -> usize {
         self.inputs[input].queue.len()
     }
 
-    /// The size of the keys and values that an input has got since it last began on a buffer.
+    /// The size of the keys and values in an input's back buffer.
     pub(crate) fn queued_bytes(&self, input: usize) -> usize {
         self.inputs[input].queue.back_bytes()
     }
 
-    /// Returns whether records of any input wait.
     pub(crate) fn has_records(&self) -> bool {
         self.inputs.iter().any(|input| !input.queue.is_empty())
     }
@@ -372,7 +367,7 @@ impl Task {
         Ok(steps + usize::from(steps == 0 && limit > 0 && !self.cx.deferred.is_empty()))
     }
 
-    /// When the clock alone gives `process` something to do.
+    /// The next time at which `process` has timer work.
     pub(crate) fn deadline(&self) -> Option<i64> {
         let entries = &self.plan.entries[self.subtopology];
         let timers = entries.timers.iter().filter(|timer| timer.by_clock).map(|timer| self.cx.state.register(timer.next));
@@ -411,8 +406,8 @@ impl Task {
         &mut self.cx.outputs
     }
 
-    /// Asks the production handler about an output that is refused, and writes its dead letter.
-    /// A changelog's record or a dead letter must never be skipped, so do not ask about those.
+    /// Calls the production handler for a rejected output, and writes its dead-letter record. Never
+    /// call it for changelog or dead-letter records, which must not be skipped.
     pub(crate) fn refused(&mut self, topic: &str, output: &Output<'_>, error: BoxError) -> Result<(), StreamsError> {
         let record = RecordContext::of_timer(self.cx.partition, output.timestamp);
         let offset = output.origin.offset;
@@ -463,7 +458,6 @@ impl Task {
         Some(self.cx.stream_time).filter(|time| *time >= 0)
     }
 
-    /// What was counted since the last call.
     pub(crate) fn take_counters(&mut self) -> Counters {
         std::mem::take(&mut self.cx.counters)
     }
@@ -473,7 +467,6 @@ impl Task {
         self.cx.warn_once(&text, |_| text.clone());
     }
 
-    /// The warnings that this task has logged.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
         self.cx.warnings.iter().map(|(_, text)| text.as_str())
     }
@@ -553,8 +546,7 @@ impl Task {
         self.finish_step()
     }
 
-    /// Releases what the operator with this turn holds until the input ends. The turn before must
-    /// have been processed to its end.
+    /// Flushes the `turn`-th end-of-input operator. The previous one must be fully processed.
     pub(crate) fn end_input(&mut self, turn: usize) -> Result<(), StreamsError> {
         let plan = self.plan.clone();
         let mut hooks = plan.entries[self.subtopology].endings.iter().filter(|(own, _)| *own == turn);
@@ -594,7 +586,7 @@ impl Task {
         Ok(())
     }
 
-    /// Takes one step of a burst, or forwards the result of one call. Returns false if it cannot.
+    /// Runs one deferred step, or forwards one async result. Returns false if there is none.
     fn continue_work(&mut self) -> Result<bool, StreamsError> {
         if let Some(deferred) = self.cx.deferred.pop_front() {
             (self.cx.record, self.cx.source) = (deferred.record, SourceBytes::default());
@@ -626,7 +618,7 @@ impl Task {
                 self.cx.state.set(timer.next, now.saturating_add(timer.interval_ms));
                 self.finish_step()?;
             } else {
-                // Missed turns are skipped.
+                // Missed intervals are skipped.
                 self.cx.state.set(timer.next, (now - (now - next) % timer.interval_ms).saturating_add(timer.interval_ms));
                 self.step_without_record(now, |cx| (timer.fire)(cx, now))?;
             }

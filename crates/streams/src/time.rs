@@ -1,28 +1,28 @@
-//! Durations that read as they are spoken: `10.seconds()`.
+//! Duration literals such as `10.seconds()`.
 
 use std::time::Duration;
 
 /// Makes a [`Duration`] from a whole number.
 pub trait TimeUnits: Sized {
-    /// So many milliseconds.
+    /// A duration of `self` milliseconds.
     fn millis(self) -> Duration;
 
-    /// So many seconds.
+    /// A duration of `self` seconds.
     fn seconds(self) -> Duration {
         self.millis().saturating_mul(1000)
     }
 
-    /// So many minutes.
+    /// A duration of `self` minutes.
     fn minutes(self) -> Duration {
         self.seconds().saturating_mul(60)
     }
 
-    /// So many hours.
+    /// A duration of `self` hours.
     fn hours(self) -> Duration {
         self.minutes().saturating_mul(60)
     }
 
-    /// So many times 24 hours.
+    /// A duration of `self` days of 24 hours.
     fn days(self) -> Duration {
         self.hours().saturating_mul(24)
     }

@@ -35,7 +35,7 @@ pub struct Topic<K, V> {
 }
 
 impl<K: Data, V: Data> Topic<K, V> {
-    /// A topic whose types choose their bytes.
+    /// A topic that uses the default formats of its key and value types.
     pub const fn new(name: &'static str) -> Topic<K, V> {
         Topic::shaped(name, Shape::Plain)
     }
@@ -72,8 +72,7 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic { value: Some(format), ..self }
     }
 
-    /// Says how the topic's keys are placed, if not by murmur2. Records that are written go there,
-    /// and joins and queries by key expect them there.
+    /// Sets a custom partitioner. Writes, joins and queries by key all use it.
     pub fn partitioner(self, partitioner: &Partitioner<K>) -> Topic<K, V> {
         Topic { partitioner: Some(partitioner.untyped.clone()), ..self }
     }
@@ -85,9 +84,9 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic { extractor: Some(Arc::new(move |key, value, record| key.map(|key| time(key, value, record)).transpose())), ..self }
     }
 
-    /// A task with several inputs reads the [timestamp](Self::timestamps) of each one's next record
-    /// to take the oldest, and so decodes records twice. `time` takes the place of that first
-    /// reading: it gets the bytes of key and value, and returns -1 if they have no timestamp.
+    /// Sets a cheaper [timestamp](Self::timestamps) extractor for ordering a task's inputs, to
+    /// avoid decoding records twice. `time` gets the raw key and value, and returns -1 for no
+    /// timestamp.
     pub fn preview_timestamps(
         self,
         time: impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync + 'static,
@@ -108,7 +107,7 @@ impl<K: Data, V: Data> Topic<K, V> {
 }
 
 impl<K: Data, V: Data> Topic<Windowed<K>, V> {
-    /// A topic with keys in windows of this size. Only a reader needs it: the bytes hold no end.
+    /// A topic with windowed keys. Readers need the size, because keys hold no window end.
     pub const fn windowed(name: &'static str, size: Duration) -> Self {
         Topic::shaped(name, Shape::Time(millis(size)))
     }
@@ -158,7 +157,7 @@ pub(crate) struct StoreOptions {
     pub uncached: bool,
     pub if_needed: bool,
     pub source_as_changelog: bool,
-    /// A row stays although a later operator fails at its change, because a restore would bring it back.
+    /// Whether a row is kept when a downstream operator fails, as a restore would bring it back.
     pub keeps_rows: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Collects operators, topics and stores, checks them, and cuts them into sub-topologies.
+//! Collects operators, topics and stores, checks them, and splits them into sub-topologies.
 
 use std::cell::{RefCell, RefMut};
 use std::collections::HashSet;
@@ -41,11 +41,11 @@ impl Flag {
 /// An operator.
 #[derive(Default)]
 pub(crate) struct Node {
-    /// The operators that give it records.
+    /// The upstream operators.
     parents: Vec<usize>,
     /// The operators that write the repartition topic which this one reads.
     pub writers: Vec<usize>,
-    /// Leads to the first operator of its sub-topology.
+    /// A union-find link towards the first operator of its sub-topology.
     leader: usize,
     /// A left or outer join further down has a use for null keys.
     pub keeps_null_keys: Flag,
@@ -63,7 +63,7 @@ pub(crate) struct StoreSpec {
     pub node: usize,
     pub description: StoreDescription,
     pub used: Flag,
-    /// What is wrong if the store turns out to be used.
+    /// The error to report if the store turns out to be used.
     pub problem: Option<String>,
     pub hooks: StoreHooks,
 }
@@ -139,7 +139,7 @@ impl Builder {
         self.nodes[a.max(b)].leader = a.min(b);
     }
 
-    /// Also demands that the topics above the two have the same number of partitions.
+    /// Like `link`, and requires their source topics to be co-partitioned.
     pub(crate) fn copartition(&mut self, a: usize, b: usize) {
         self.link(a, b);
         self.copartitioned.push([a, b]);
@@ -152,7 +152,7 @@ impl Builder {
         node
     }
 
-    /// The operator and all that its records have passed, also before a repartition if `across`.
+    /// The operator and all upstream ones, across repartitions if `across`.
     pub(crate) fn ancestors(&self, node: usize, across: bool) -> HashSet<usize> {
         let (mut found, mut open) = (HashSet::new(), vec![node]);
         while let Some(node) = open.pop() {
@@ -177,19 +177,19 @@ impl Builder {
         format!("{}-{name}", self.application_id)
     }
 
-    /// A number that a restart sets to `initial` again.
+    /// Adds a register that resets to `initial` on restart.
     pub(crate) fn volatile(&mut self, initial: i64) -> Register {
         self.registers.push(RegisterDescription { name: None, initial });
         Register(self.registers.len() - 1)
     }
 
-    /// A number that is committed with the offsets under exactly this name, as Java does it.
+    /// Adds a register that is committed in the offset metadata under this name, as in Java.
     pub(crate) fn named(&mut self, name: String, initial: i64) -> Register {
         self.registers.push(RegisterDescription { name: Some(name), initial });
         Register(self.registers.len() - 1)
     }
 
-    /// A committed number of our own. Its name is a hash, because brokers take only 4 KB of metadata.
+    /// Adds a committed register. Its name is hashed, because offset metadata is limited to 4 KB.
     pub(crate) fn durable(&mut self, owner: &str, role: &str, initial: i64) -> Register {
         self.named(format!("@{:08x}", murmur2(format!("{owner}/{role}").as_bytes())), initial)
     }

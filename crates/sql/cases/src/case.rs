@@ -31,13 +31,13 @@ const TEST_FUNCTIONS: [&str; 15] = [
 ];
 const EXACT_NUMBERS: &str = "use.exact.numeric.comparison";
 
-/// One run of a case: its format and its config are filled in.
+/// One run of a test case, with its format and config placeholders filled in.
 #[derive(Clone, Default)]
 pub(crate) struct Case {
     pub(crate) name: String,
     pub(crate) statements: Vec<String>,
     pub(crate) properties: Properties,
-    /// Whether a fraction in JSON is compared as a double, and not by its digits.
+    /// Whether fractional JSON numbers are compared as doubles instead of digit by digit.
     pub(crate) reads_doubles: bool,
     pub(crate) topics: Vec<CaseTopic>,
     pub(crate) inputs: Vec<Record>,
@@ -59,7 +59,7 @@ pub(crate) struct CaseSchema {
     pub(crate) part: Part,
     pub(crate) id: Option<i32>,
     pub(crate) schema: SchemaText,
-    /// Each is the first version of the subject of its name.
+    /// Referenced schemas. Each is registered as version 1 of the subject with its name.
     pub(crate) references: Vec<(String, SchemaText)>,
 }
 

@@ -1,4 +1,4 @@
-//! Holds a record against the one that a case expects, by the rules of ksqlDB's runner.
+//! Compares actual and expected records, by the rules of ksqlDB's test runner.
 
 use std::collections::HashMap;
 
@@ -19,7 +19,8 @@ const TOLERANCE: f64 = 0.000_001;
 #[derive(Clone, Copy)]
 pub(crate) struct Checks {
     pub(crate) headers: bool,
-    /// Without inputs, records have the time of their INSERT, and 0 stands for that.
+    /// Whether to check an expected timestamp of 0. In a case without inputs, 0 stands for the time
+    /// of the INSERT.
     pub(crate) zero_timestamps: bool,
 }
 

@@ -1,4 +1,4 @@
-//! One persistent query on the library's test driver.
+//! Runs one persistent query on the Streams test driver.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -39,7 +39,7 @@ impl Driver {
         Ok(Driver { driver, log, first_incident, seen: HashMap::new() })
     }
 
-    /// Goes on with another query of the same id, and with the state of this one.
+    /// Replaces the query with another of the same id, and keeps its state.
     pub(crate) fn replace(&mut self, query: &PersistentQuery) -> Result<(), String> {
         self.driver.upgrade(|app| query.build(app, &self.log)).map_err(|error| error.to_string())
     }

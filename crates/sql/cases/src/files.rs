@@ -24,8 +24,8 @@ pub struct Options {
     pub only_sql: bool,
 }
 
-/// Runs the cases of files and folders, and tells `report` of each in the order of the files. It
-/// blocks. An error means an unreadable file or no case.
+/// Runs the test cases in `paths` and calls `report` for each, in file order. Blocks. Fails if a
+/// file is unreadable or there is no case.
 pub fn run(paths: &[PathBuf], options: &Options, report: &mut dyn FnMut(&Outcome)) -> Result<Summary, String> {
     let filter = options.filter.as_deref().map(Regex::new).transpose();
     let filter = filter.map_err(|error| format!("the filter is not a regular expression: {}", last_line(&error.to_string())))?;
@@ -97,7 +97,8 @@ fn collect(folder: &Path, options: &Options, seen: &mut HashSet<PathBuf>, files:
     Ok(())
 }
 
-/// A file that the user has named must have cases. One in a folder may be a script or data for others.
+/// Loads a file's cases. A file named by the user must have some; one found in a folder may be a
+/// script or data.
 fn jobs_of(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>, String> {
     let text = read_text(file)?;
     if !has_extension(file, "json") {

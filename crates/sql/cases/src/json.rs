@@ -19,8 +19,8 @@ fn read(text: &str, has_comments: bool) -> Result<Json, String> {
     json::read(text, Dialect { has_comments, ..DIALECT }).map(json::Json::into_owned).map_err(|error| error.reason.into())
 }
 
-/// The getters that take a name give nothing for a member that is absent or null, and refuse one
-/// of another kind.
+/// Typed JSON getters. An absent or null member counts as missing, and one of the wrong type is an
+/// error.
 pub(crate) trait Getters {
     fn json(&self) -> &Json;
 

@@ -19,9 +19,9 @@ use crate::post::{self, KnownTopic};
 use crate::records::{Codec, Raw, layout_of};
 use crate::world::World;
 
-/// Why a case has ended early.
 enum Stop {
-    /// The last statement or a query has failed, as a case may expect. These are the forms of its error.
+    /// The last statement or a query failed, which a case may expect. Holds the alternative
+    /// wordings of the error.
     Error(Vec<String>),
     /// The case fails whatever it expects.
     Failure(String),
@@ -49,7 +49,8 @@ pub(crate) fn run(case: &Case) -> Result<(), String> {
     }
 }
 
-/// One text stands for Java's exception and its cause, and their classes are not checked.
+/// Matches one message against both the expected Java exception and its cause. Class names are not
+/// checked.
 fn check_error(expected: &Json, error: &str) -> Result<(), String> {
     match [expected.text("message")?, expected.text("causeMessage")?].into_iter().flatten().find(|part| !says(error, part)) {
         Some(part) => Err(format!("Expected an error with \"{part}\" but got \"{error}\"")),
@@ -71,7 +72,7 @@ impl Run<'_> {
         let script = self.case.statements.join("\n");
         let mut pieces = split(&script);
         pieces.retain(|piece| !piece.text.is_empty());
-        // ksqlDB's errors end in their statement, which for one of syntax is the whole script.
+        // ksqlDB's errors end with the statement, or for a syntax error the whole script.
         for piece in &pieces {
             piece.check_syntax(Grammar::Server).map_err(|error| Stop::Error(vec![format!("{error}\nStatement: {script}")]))?;
         }
@@ -81,7 +82,7 @@ impl Run<'_> {
                 if number < pieces.len() {
                     return Err(format!("statement {number} failed: {error}").into());
                 }
-                // Before ksqlDB plans a query, it replaces the statement by its own spelling.
+                // ksqlDB reformats a statement before it plans the query.
                 let texts = [Some(piece.text.to_owned()), statement.ok().map(|statement| self.world.engine.spelled_out(&statement))];
                 return Err(Stop::Error(texts.iter().flatten().map(|text| format!("{error}\nStatement: {text}")).collect()));
             }

@@ -1,4 +1,4 @@
-//! Holds an error against the words that a case expects.
+//! Matches an error message against the one that a test case expects.
 
 /// The parts of ksqlDB's messages that point to its own pages. Ours leave them out.
 const LINKS: [&str; 6] = [
@@ -10,7 +10,7 @@ const LINKS: [&str; 6] = [
     " See https://github.com/confluentinc/ksql/issues/6621 for more.",
 ];
 
-/// Returns whether the error has the expected words, apart from their links.
+/// Returns whether `error` contains `expected`, ignoring documentation links.
 pub(crate) fn says(error: &str, expected: &str) -> bool {
     let words = LINKS.iter().fold(expected.to_owned(), |words, link| words.replace(link, ""));
     error.contains(&words)

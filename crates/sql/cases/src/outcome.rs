@@ -12,7 +12,7 @@ pub enum Verdict {
     Skipped(String),
 }
 
-/// Prints `PASS NAME`, `FAIL NAME: reason` or `SKIP NAME: reason` as one inert line.
+/// Prints `PASS NAME`, `FAIL NAME: reason` or `SKIP NAME: reason` as one escaped line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     pub name: String,

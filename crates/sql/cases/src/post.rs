@@ -1,4 +1,4 @@
-//! Checks what a case's `post` says about sources and topics.
+//! Checks a test case's post-conditions (`post`) on sources and topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

@@ -1,5 +1,5 @@
-//! Writes a case's records in the format of their topic, and reads what queries have written. It
-//! goes by the bytes and the registered schemas, and not through the readers and writers under test.
+//! Serializes a case's input records and deserializes query output. Uses the registered schemas
+//! directly, not the serdes under test.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -20,7 +20,6 @@ use ottla_wire::protocol::batch::RecordHeader;
 use crate::case::{Record, Window};
 use crate::json::{Getters, Json};
 
-/// A record as a topic holds it.
 #[derive(Clone, Debug)]
 pub(crate) struct Raw {
     pub(crate) key: Option<Vec<u8>>,
@@ -29,7 +28,6 @@ pub(crate) struct Raw {
     pub(crate) headers: Vec<RecordHeader>,
 }
 
-/// A record that was read back.
 pub(crate) struct Observed {
     pub(crate) key: Value,
     pub(crate) window: Option<Window>,

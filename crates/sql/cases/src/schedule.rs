@@ -1,4 +1,4 @@
-//! Runs cases side by side, each on a thread of its own and with a limit on its time.
+//! Runs test cases concurrently, each on its own thread and with a timeout.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -9,7 +9,7 @@ use crate::outcome::{Outcome, Summary, Verdict};
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// A case over HTTP mostly waits, so more of them run than a small machine has cores.
 const AT_ONCE: usize = 4;
-/// As much as a program's main thread has.
+/// The same as the main thread's stack.
 const STACK_BYTES: usize = 8 << 20;
 
 pub(crate) struct Job {
@@ -23,7 +23,7 @@ impl Job {
     }
 }
 
-/// Reports in the order of the jobs. A thread that is late is left behind, and ends with the process.
+/// Runs the jobs and reports in job order. A thread that times out is abandoned.
 pub(crate) fn run_all(jobs: Vec<Job>, limit: Duration, report: &mut dyn FnMut(&Outcome)) -> Summary {
     let (mut jobs, mut running, mut summary) = (jobs.into_iter(), VecDeque::new(), Summary::default());
     loop {

@@ -104,7 +104,7 @@ fn every_assertion_of_a_script_can_fail() {
         ("(1, 2, 5)", "(1, 3, 5)", "a.sql:6: Expected record does not match actual. In B, V is 2, not 3"),
         ("(1, 2, 5)", "(1, 2, 6)", "ROWTIME is 5, not 6"),
         ("KEY (1)", "KEY (2)", "K is 1, not 2"),
-        ("(1, 0)", "(1, 9)", "it is no tombstone"),
+        ("(1, 0)", "(1, 9)", "it is not a tombstone"),
         ("ASSERT NULL VALUES B (K) KEY", "ASSERT VALUES B (K) VALUES", "it is a tombstone"),
         ("V INT) WITH (KAFKA_TOPIC='B'", "V BIGINT) WITH (KAFKA_TOPIC='B'", "Expected schema does not match"),
         ("'B'", "'b'", "Expected kafka topic does not match"),

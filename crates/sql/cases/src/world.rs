@@ -70,7 +70,7 @@ impl World {
         let named = || case.inputs.iter().chain(&case.outputs).map(|record| record.topic.as_str());
         let mut types = World::new()?;
         for piece in split(&case.statements.join("\n")) {
-            // A statement that is wrong gets its error when its turn comes.
+            // An invalid statement is reported later, when it is executed.
             match piece.parse(&types.engine, Grammar::Server) {
                 Ok(statement @ Statement::CreateType { .. }) => drop(types.execute(&statement, piece.text, &case.properties)),
                 Ok(Statement::CreateSource(create)) if !create.elements.is_empty() => {
@@ -100,7 +100,6 @@ impl World {
         Ok((world, presets))
     }
 
-    /// Creates the topic of a source unless it exists.
     pub(crate) fn ensure_topic(&self, create: &CreateSource, default_partitions: i32) {
         let number = |name: &str| {
             let value = &create.properties.get(name)?.value;
@@ -112,8 +111,8 @@ impl World {
         }
     }
 
-    /// Takes PARTITIONS and REPLICAS from a statement whose topic exists. ksqlDB's runner creates the topics
-    /// itself, and never holds them against those two.
+    /// Removes PARTITIONS and REPLICAS from a statement whose topic exists, because ksqlDB's runner
+    /// never checks them.
     pub(crate) fn accept_existing_topic(&self, statement: &mut Statement) {
         let (name, properties) = match statement {
             Statement::CreateSource(create) => (&create.name, &mut create.properties),
@@ -131,7 +130,7 @@ impl World {
         self.engine.execute(statement, text, session, &self.topics)
     }
 
-    /// Returns the source that a statement makes where nothing else exists.
+    /// Returns the source that a statement creates in an empty catalog.
     pub(crate) fn declare(&mut self, create: &CreateSource, session: &Properties) -> Result<Arc<Source>, String> {
         self.ensure_topic(create, 1);
         let statement = Statement::CreateSource(create.clone());

@@ -23,8 +23,8 @@ pub(crate) enum Backend {
 }
 
 impl Backend {
-    /// The command line goes before the environment, and that before what runs on this machine.
-    /// `names_brokers` says whether a flag, a variable or a profile names a cluster.
+    /// Chooses by flags, then the environment, then what runs locally. `names_brokers`: a flag,
+    /// variable or profile names a cluster.
     pub(crate) async fn choose(
         session: &mut Session,
         options: &Options,
@@ -48,8 +48,8 @@ impl Backend {
         Ok(Backend::Direct(Box::new(Direct::connect(session, options).await?)))
     }
 
-    /// Returns the topics, if the user has named no server, and the one on this machine leaves the
-    /// statement to them.
+    /// Returns a direct backend if the server was auto-detected and the statement should read the
+    /// topics instead.
     pub(crate) async fn topics_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
         let Backend::Remote(server) = self else { return None };
         let options = server.found_with.as_ref().filter(|_| sources_in(statement).is_some())?;
@@ -58,8 +58,8 @@ impl Backend {
         catalog.leaves_to(&direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
     }
 
-    /// Returns the topics with the server's columns, for a query that the server has refused, if
-    /// the user has not named that server.
+    /// Returns a direct backend with the server's columns, as a fallback for a query that an
+    /// auto-detected server rejected.
     pub(crate) async fn stand_in_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
         let Backend::Remote(server) = self else { return None };
         let options = server.found_with.as_ref().filter(|_| is_ad_hoc(statement))?;
@@ -67,12 +67,12 @@ impl Backend {
         catalog.stand_in(&mut direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
     }
 
-    /// Returns a statement in the form whose syntax can be checked before it is known who will answer.
+    /// Returns the text to syntax-check before a backend is chosen.
     pub(crate) fn as_checked(&self, statement: &str) -> String {
         if self.is_undecided() && sources_in(statement).is_some() { for_topics(statement) } else { self.as_sent(statement) }
     }
 
-    /// Refuses a statement that nobody who may answer it can parse.
+    /// Rejects a statement that no candidate backend can parse.
     pub(crate) fn check_syntax(&self, statement: &str) -> SqlResult<()> {
         let as_ksql = || split(statement).iter().try_for_each(|piece| piece.check_syntax(Grammar::Server));
         let as_standard = || parse_query(statement, &AnyType).map(drop);
@@ -128,7 +128,7 @@ impl Backend {
     }
 }
 
-/// A server knows only what was declared, and only ksqlDB's grammar and functions.
+/// Suggests a direct query: a server knows only declared sources and ksqlDB's dialect.
 fn with_way_to_topics(mut error: SqlError, statement: &str) -> SqlError {
     let first_line = error.message.lines().next().unwrap_or_default();
     let is_limit =

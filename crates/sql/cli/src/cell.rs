@@ -10,8 +10,8 @@ pub(crate) fn member<'a>(object: &'a Cell, name: &str) -> Option<&'a Cell> {
     object.get(name).filter(|value| !value.is_null())
 }
 
-/// Prints JSON on one line, or as Jackson's pretty printer does inside `depth` objects. Its escapes
-/// have small letters, unlike Jackson's, because scripts get them so.
+/// Prints JSON on one line, or pretty like Jackson at nesting `depth`. Unlike Jackson's, escapes
+/// are lowercase, as scripts expect.
 pub(crate) fn json(cell: &Cell, depth: Option<usize>) -> String {
     let quoted = |text: &str| serde_json::Value::from(text).to_string();
     match (cell, depth) {
@@ -35,7 +35,6 @@ fn joined(texts: impl Iterator<Item = String>, separator: &str) -> String {
     texts.collect::<Vec<_>>().join(separator)
 }
 
-/// Reads JSON that a server has sent.
 pub(crate) fn parse(json: &str) -> Option<Cell> {
     Parser::new(json, DIALECT).value().ok().map(Json::into_owned)
 }

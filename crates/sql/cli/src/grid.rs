@@ -1,9 +1,10 @@
-//! Draws tables: ours, which fit a terminal and cut nothing off, and the two kinds of ksqlDB's shell.
+//! Draws result tables: ottla's style, which fits the terminal without truncating, and the two
+//! styles of ksqlDB's CLI.
 
 use ottla_cli::output::{GAP, Tone, paint, pieces, printable};
 use unicode_width::UnicodeWidthStr;
 
-/// A column does not become narrower than this. If the columns do not fit then, each gets a line.
+/// The minimum column width. If the columns still do not fit, each is printed on its own line.
 const NARROWEST: usize = 8;
 
 /// A table whose rows come in batches. It repeats its heading when its columns have to change.
@@ -34,7 +35,7 @@ impl Grid {
 
     pub(crate) fn draw(&mut self, rows: &[Vec<String>], limit: Option<usize>, color: bool) -> String {
         let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
-        // A column that has to grow takes some more, so that the heading does not come again at once.
+        // Widen a growing column by a margin, so that the heading is repeated less often.
         let spare = if self.drawn.is_empty() { 0 } else { 4 };
         for (wanted, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {
             if let Some(wanted) = self.wanted.get_mut(wanted).filter(|wanted| **wanted < cell.width()) {

@@ -42,7 +42,6 @@ impl History {
     }
 }
 
-/// Leaves the user and the password out of each URL.
 pub(crate) fn without_logins(text: &str) -> String {
     let without = |(index, part): (usize, &str)| {
         let authority = part.split(['/', ' ', '\'', '\n']).next().unwrap_or_default();

@@ -70,7 +70,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         session.warn(notice);
     }
     let action = options::action(&options)?;
-    // A server takes client properties from other people.
+    // A server accepts client properties from untrusted users.
     if !matches!(action, Action::Server(_)) {
         ottla_security::allow_commands();
     }

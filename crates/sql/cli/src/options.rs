@@ -97,7 +97,7 @@ pub fn command() -> Command {
     args::with_general_args(command).mut_arg("help", |help| help.short('h'))
 }
 
-/// Returns what the command line asks for. Refuses the flags of the other actions.
+/// Returns the requested action. Rejects flags that belong to another action.
 pub(crate) fn action(options: &Options) -> Result<Action<'_>, Usage> {
     let words = options.stray();
     let (action, what, own) = match (words.first().map(String::as_str), words.get(1..).unwrap_or_default()) {

@@ -24,7 +24,7 @@ use crate::history::{ENTRIES, History};
 use crate::script;
 use crate::shell::Shell;
 
-/// The longest that the Tab key waits for names.
+/// How long tab completion waits for source and column names.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The words after which a stream, a table or a topic is named.
 const BEFORE_SOURCE: [&str; 7] = ["FROM", "JOIN", "DESCRIBE", "INTO", "STREAM", "TABLE", "PRINT"];

@@ -1,4 +1,4 @@
-//! A statement that was refused, shown with the words that are to blame.
+//! Formats a statement error, with a marker under the offending text.
 
 use ottla_cli::output::printable;
 use ottla_sql_language::lexer::tokens;
@@ -6,10 +6,10 @@ use ottla_sql_language::{Place, SqlError, mask_secrets};
 use ottla_sql_topics::without_links;
 use unicode_width::UnicodeWidthStr;
 
-/// So many characters of a long line are shown on each side of the place.
+/// The number of characters shown on each side of the error position in a long line.
 const CONTEXT: usize = 40;
 
-/// Returns the place that a message names as ksqlDB does: `line 1:8` or `Line: 1, Col: 8`.
+/// Parses the position from a ksqlDB-style message: `line 1:8` or `Line: 1, Col: 8`.
 pub(crate) fn place_in(message: &str, statement: &str) -> Option<Place> {
     let after = message.split_once("Line: ").or_else(|| message.split_once("line "))?.1;
     let (line, after) = after.split_once(", Col: ").filter(|(line, _)| line.len() < 9).or_else(|| after.split_once(':'))?;
@@ -17,17 +17,17 @@ pub(crate) fn place_in(message: &str, statement: &str) -> Option<Place> {
     place_at(statement, line.parse().ok()?, column.parse().ok()?)
 }
 
-/// Returns the place of the word that begins at a line and column.
+/// Returns the span of the word that begins at a line and column.
 pub(crate) fn place_at(statement: &str, line: u32, column: u32) -> Option<Place> {
     tokens(statement).map(|token| token.place).find(|place| (place.line, place.column) == (line, column))
 }
 
-/// Returns the message, and below it the line of `statement` with a mark under the place.
+/// Returns the message, and below it the line of `statement` with a marker under the error.
 pub(crate) fn show(error: &SqlError, statement: &str) -> String {
     let message = without_links(error.message.trim_end());
-    // The places of a masked text would be wrong, so a statement with secrets is not repeated.
+    // Masking would shift the positions, so a statement with secrets gets no excerpt.
     match error.place.filter(|_| mask_secrets(statement) == statement).and_then(|place| excerpt(statement, place)) {
-        // The line with the mark says more than ksqlDB's repetition of the statement.
+        // The excerpt replaces the copy of the statement in ksqlDB's message.
         Some(excerpt) => {
             let (before, _, after) = around_repetition(&message);
             format!("{}{after}\n{excerpt}\n", before.trim_end())
@@ -42,8 +42,8 @@ pub(crate) fn add_line(error: &mut SqlError, line: &str) {
     error.message = if after.is_empty() { format!("{before}\n{line}{repetition}") } else { format!("{before}{repetition}{after}\n{line}") };
 }
 
-/// Cuts a message before and after ksqlDB's repetition of the statement. That of a syntax error is one
-/// line, and an explanation may follow it. Any other may have many lines, and ends the message.
+/// Splits a message around the statement that ksqlDB echoes in it. In a syntax error the echo is
+/// one line, which an explanation may follow. Otherwise it runs to the end.
 fn around_repetition(message: &str) -> (&str, &str, &str) {
     let (before, rest) = message.split_at(message.find("\nStatement: ").unwrap_or(message.len()));
     let is_of_syntax = before.lines().next().is_some_and(|first| first.ends_with("Syntax Error"));

@@ -41,7 +41,8 @@ pub(crate) struct Remote {
     /// Without a slash at its end.
     pub(crate) url: String,
     authorization: Option<String>,
-    /// The last command of this session, for which another server behind the same URL must wait.
+    /// The sequence number of the session's last command, which another server behind the same URL
+    /// must wait for.
     sequence: Option<i64>,
     /// The command line, if it names no server and this one was found on the default port.
     pub(crate) found_with: Option<Box<Options>>,
@@ -105,7 +106,7 @@ impl Remote {
         }
     }
 
-    /// Returns whether a SQL server answers, even if it wants a login.
+    /// Returns whether a SQL server responds, even with an authentication error.
     pub(crate) async fn is_there(&self) -> bool {
         let Ok(request) = self.request("/info", None) else { return false };
         let is_ours = |body: &[u8]| {
@@ -146,7 +147,7 @@ impl Remote {
         }
     }
 
-    /// Says where statements go, and fails if the server does not answer.
+    /// Describes the server for the greeting. Fails if it does not respond.
     pub(crate) async fn describe(&self) -> anyhow::Result<String> {
         let info = &self.ask("/info", None, "").await?["KsqlServerInfo"];
         Ok(format!("Statements go to the server {}, of the service {}.", self.url, text(&info["ksqlServiceId"])))

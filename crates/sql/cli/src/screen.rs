@@ -10,7 +10,7 @@ use ottla_sql_language::LogicalSchema;
 use crate::cell::{self, Cell};
 use crate::grid::{self, Grid};
 
-/// So many rows of a table decide the widths of its columns together.
+/// The number of rows that are buffered to compute column widths.
 const BATCH: usize = 1000;
 /// The width that ksqlDB's shell assumes without a terminal.
 const PIPE_WIDTH: usize = 100;
@@ -18,7 +18,7 @@ const PIPE_WIDTH: usize = 100;
 pub(crate) struct Screen<'a> {
     pub(crate) session: &'a mut Session,
     pub(crate) format: Format,
-    /// JSON has the forms of ksqlDB's shell.
+    /// Whether JSON output matches ksqlDB's CLI.
     pub(crate) is_ksql: bool,
     pub(crate) spool: Option<File>,
     /// `SET CLI WRAP`
@@ -29,7 +29,6 @@ pub(crate) struct Screen<'a> {
     rows: Option<Rows>,
 }
 
-/// The result that is being printed.
 struct Rows {
     names: Vec<String>,
     grid: Grid,
@@ -51,7 +50,7 @@ impl<'a> Screen<'a> {
         self.write(&format!("{text}\n"))
     }
 
-    /// Prints what ksqlDB's shell prints beside results. It must not spoil JSON for its reader.
+    /// Prints a status line as ksqlDB's CLI does, without corrupting JSON output.
     pub(crate) fn remark(&mut self, text: &str) -> io::Result<()> {
         if self.format != Format::Json || self.is_ksql { self.line(text) } else { self.notice(text) }
     }
@@ -141,7 +140,6 @@ impl<'a> Screen<'a> {
         Ok(wants_more)
     }
 
-    /// Shows all that has come so far.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         let (width, color) = (self.session.width(), self.color());
         if let Some(rows) = self.rows.as_mut().filter(|rows| !rows.waiting.is_empty()) {

@@ -1,5 +1,4 @@
-//! Cuts a text into statements, which end with a semicolon, and the shell's commands, which end
-//! with their line.
+//! Splits a script into SQL statements and one-line shell commands.
 
 use anyhow::Context;
 use ottla_sql_language::lexer::{TokenKind, tokens};

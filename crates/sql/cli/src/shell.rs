@@ -25,7 +25,6 @@ use crate::screen::Screen;
 use crate::script::{self, COMMANDS, Step, begins_with};
 use crate::{entities, refusal};
 
-/// How deep scripts may run each other.
 const MAX_NESTING: usize = 16;
 
 pub(crate) struct Shell<'a> {
@@ -56,7 +55,7 @@ impl<'a> Shell<'a> {
     /// Runs a text up to the first step that fails, and prints why it did. `file` is where the text is from.
     pub(crate) async fn run(&mut self, backend: &mut Backend, text: &str, file: Option<&str>) -> anyhow::Result<Exit> {
         let steps = script::steps(text);
-        // A slip near the end of a script must not leave half of it done.
+        // Check all syntax first, so that a late typo does not leave a script half executed.
         for (line, step) in steps.iter().filter(|_| steps.len() > 1) {
             if let Step::Statement { text, .. } = step
                 && !text.contains("${")
@@ -102,7 +101,7 @@ impl<'a> Shell<'a> {
         Ok(Exit::FAILURE)
     }
 
-    /// `shown` gets the text to which the place of an error refers.
+    /// Runs one statement. Sets `shown` to the text that error positions refer to.
     async fn statement(&mut self, backend: &mut Backend, typed: &str, shown: &mut String) -> anyhow::Result<Done> {
         typed.clone_into(shown);
         let substitutes = self.properties.get(SUBSTITUTION).is_none_or(|value| !value.eq_ignore_ascii_case("false"));
@@ -124,7 +123,7 @@ impl<'a> Shell<'a> {
         {
             return self.of_session(backend, parse_statement(shown, &NoTypes)?).await.map(|()| Done::Wholly);
         }
-        // The server would blame the first word of standard SQL, and not the slip.
+        // The server would report the first standard SQL keyword instead of the real typo.
         if backend.is_undecided() && is_ad_hoc(shown) {
             backend.check_syntax(shown)?;
         }
@@ -174,7 +173,7 @@ impl<'a> Shell<'a> {
                 let (to, revert) =
                     (shown(&name, &value), if from.is_empty() { " Use the UNSET command to revert your change." } else { "" });
                 self.screen.remark(&format!("Successfully changed local property '{name}'{from} to '{to}'.{revert}"))?;
-                // A request has no order, so an earlier value under another spelling could win.
+                // Request properties are unordered, so remove earlier values set under an alias.
                 self.properties.retain(|known, _| session_property(known).is_none_or(|known| Some(known) != session_property(&name)));
                 self.properties.insert(name, value);
             }

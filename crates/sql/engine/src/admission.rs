@@ -1,5 +1,5 @@
-//! What only the server that takes a statement does: it asks the registry and the cluster, and
-//! checks its own switches.
+//! Validates a new statement against the Schema Registry, the cluster and the server config. Only
+//! the receiving server does this.
 
 use ottla_sql_formats::{FormatSpec, Inferred, Part, SchemaRegistry, Wrapping, infer, schema_of, subject};
 use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind, Statement, TableElement};
@@ -26,7 +26,7 @@ const PARTS: [Part; 2] = [Part::Key, Part::Value];
 /// or names them.
 type Schemas = [Option<Inferred>; 2];
 
-/// Checks a statement. `situation` has the text as it was given, and no facts yet.
+/// Validates a statement. `situation` holds the original text, and no inferred schemas yet.
 pub(crate) fn admit(statement: &Statement, situation: Situation<'_>, topics: &dyn Topics) -> SqlResult<(Plan, Change)> {
     switches::check_statement(statement, situation.settings, situation.catalog)?;
     let schemas = look_up(statement, situation)?;
@@ -110,7 +110,7 @@ fn columns_from_registry(create: &CreateSource, part: Part, situation: Situation
     Ok(Some(inferred))
 }
 
-/// The schema by whose id a query is to write, which must begin with the query's columns.
+/// Looks up the sink schema that a query names by id. It must begin with the query's columns.
 fn named_schema(sink: &Source, part: Part, topic: Option<&str>, situation: Situation<'_>) -> SqlResult<Option<Inferred>> {
     let (spec, columns) = part_of(sink, part);
     if spec.schema_id().is_none() {
@@ -142,7 +142,7 @@ fn facts(statement: &Statement, schemas: &Schemas) -> SqlResult<Facts> {
     Ok(Facts { key: of(Part::Key, &schemas[0])?, value: of(Part::Value, &schemas[1])? })
 }
 
-/// Returns what the statement does outside, and the statement with all that was filled in.
+/// Returns the statement's effects on topics and subjects, and its text with defaults added.
 fn effects(
     statement: &Statement,
     change: &Change,
@@ -188,8 +188,8 @@ fn effects(
     Ok((effects, Some(completed)))
 }
 
-/// The store of a table has more columns when its source has. If the registry refuses their schema,
-/// the upgraded query cannot write one more row.
+/// Checks that the registry accepts the store schemas, which grow with the source. Otherwise the
+/// upgraded query could write no row.
 fn check_stores(query: &PersistentQuery, situation: Situation<'_>) -> SqlResult<()> {
     for topic in query.internal_topics() {
         let columns: Vec<Column> = topic.schema.value().cloned().collect();
@@ -225,7 +225,7 @@ fn registrations(source: &Source, schemas: &Schemas, situation: Situation<'_>) -
             }
             _ => None,
         };
-        // A new version of a subject cannot be taken back, so none is added unless all are accepted.
+        // New subject versions cannot be rolled back, so check all before adding any.
         if let Some(schema) = schema.as_ref().filter(|_| !is_new_subject) {
             let refused = |error| SqlError::new(format!("Could not register schema for topic: {}: {error}", source.topic));
             registry(situation, &source.topic, spec)?.check(&subject, schema).map_err(refused)?;

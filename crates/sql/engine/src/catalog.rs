@@ -1,4 +1,4 @@
-//! All that the commands so far have made.
+//! The sources, types and persistent queries created by the commands applied so far.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    /// The query with this id in any case.
+    /// Looks up a query by id, ignoring case.
     pub(crate) fn query(&self, id: &str) -> Option<&Arc<PersistentQuery>> {
         self.queries.get(id).or_else(|| self.queries.get(&id.to_uppercase()))
     }

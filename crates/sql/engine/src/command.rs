@@ -1,4 +1,4 @@
-//! What the command topic keeps of a statement.
+//! A statement as it is stored in the command topic.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::property_map::Properties;
 
-/// The rules by which this release turns a command into names and bytes. A release that changes
-/// them raises this number, and keeps the old rules for the commands that have the old one.
+/// The version of the rules that derive names and formats from a command. Raise it when they
+/// change, and keep the old rules for old commands.
 pub(crate) const VERSION: u32 = 1;
 
-/// All that a replay needs.
+/// A statement with everything needed to replay it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
     /// Such as ``stream/`NAME`/create``.
@@ -21,7 +21,6 @@ pub struct Command {
     pub(crate) version: u32,
     /// The statement as it was given, which is what a replay reads.
     pub(crate) text: String,
-    /// What the session had set.
     pub(crate) overrides: Properties,
     /// The value of each property that shapes a plan.
     pub(crate) settings: Properties,
@@ -32,18 +31,17 @@ pub struct Command {
     pub start: Option<Start>,
 }
 
-/// What a server has found out for a persistent query when it took the statement. Every server and
-/// every restart goes by it, whatever the cluster would say by then.
+/// Start parameters of a persistent query. They are fixed when the statement is accepted, for every
+/// server and restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
     /// The guarantee of the query, unless `processing.guarantee` is set.
     pub is_exactly_once: bool,
-    /// The end of each partition of the topics that it does not read from their beginning, by the
-    /// id of the topic.
+    /// End offsets by topic id, for the topics that the query does not read from the beginning.
     pub ends: Option<BTreeMap<String, Vec<i64>>>,
 }
 
-/// What the registry said when the statement was taken. It may say something else later.
+/// The registry's schemas at the time when the statement was accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Facts {
     pub(crate) key: Option<SchemaFacts>,

@@ -1,4 +1,4 @@
-//! The entry to everything: statements in, plans and queries out.
+//! The engine's entry point, which turns statements into plans and queries.
 
 use std::sync::Arc;
 
@@ -60,8 +60,8 @@ impl Engine {
         Engine { registry, ..self.clone() }
     }
 
-    /// Limits the rows of later statements. Persistent queries have a budget of their own, so that no
-    /// client can make them fail.
+    /// Sets the memory budgets for later statements. Persistent queries have their own, so that
+    /// clients cannot starve them.
     pub fn with_budgets(mut self, of_clients: Arc<Budget>, of_stored: Arc<Budget>) -> Engine {
         let settings = Arc::make_mut(&mut self.settings);
         (settings.functions.budget, settings.stored_budget) = (of_clients, of_stored);
@@ -93,9 +93,8 @@ impl Engine {
         admit(statement, situation, topics)
     }
 
-    /// Carries out a command without any I/O. The same commands in the same order give the same
-    /// engine. A command that another has made wrong since it was planned is refused, and changes
-    /// nothing.
+    /// Applies a command, deterministically and without I/O. A command invalidated since it was
+    /// planned is rejected and changes nothing.
     pub fn apply(&mut self, command: &Command) -> SqlResult<Applied> {
         if command.version > VERSION {
             return Err(SqlError::new(format!("The command {} was written by a later release of ottla. Upgrade this server.", command.id)));
@@ -116,8 +115,8 @@ impl Engine {
         Ok(applied)
     }
 
-    /// Plans and applies, and registers no schema: with a clone of the engine and a `Sandbox`, it
-    /// checks a whole request first.
+    /// Dry run: plans and applies without registering schemas. Use a clone of the engine to
+    /// validate a whole request first.
     pub fn rehearse(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &Sandbox<'_>) -> SqlResult<Applied> {
         let plan = self.plan(statement, text, session, topics)?;
         plan.create_topic(topics)?;
@@ -142,7 +141,6 @@ impl Engine {
         Ok(self.settings.in_session(session)?.starts_at_beginning() == Some(true))
     }
 
-    /// Checks a SELECT.
     pub fn select(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<Select> {
         let settings = self.settings.in_session(session)?;
         let purpose = if query.is_pull() { Purpose::Pull } else { Purpose::Push };
@@ -158,8 +156,8 @@ impl Engine {
         TransientQuery::new(query, &analysis, purpose, around).map(Select::Transient)
     }
 
-    /// A SELECT with which the shell follows topics without a server, once its EMIT is taken off:
-    /// any table can be read, and no row is late.
+    /// Plans a SELECT, without its EMIT, that the shell runs on live topics without a server. Any
+    /// table can be read, and no row is late.
     pub fn one_off(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<TransientQuery> {
         let settings = self.settings.in_session(session)?;
         switches::check_query(query, &settings)?;
@@ -216,7 +214,7 @@ impl Engine {
         self.catalog.metastore.sources.values()
     }
 
-    /// The sources that were made from this one, and so forbid its DROP.
+    /// The sources derived from this one, which block its DROP.
     pub fn dependents(&self, name: &str) -> Vec<Name> {
         self.catalog.metastore.dependents(name)
     }

@@ -18,7 +18,6 @@ pub(crate) struct Metastore {
 }
 
 impl Metastore {
-    /// The sources that were made from this one.
     pub(crate) fn dependents(&self, name: &str) -> Vec<Name> {
         self.origins.iter().filter(|(_, origins)| origins.contains(name)).map(|(dependent, _)| dependent.clone()).collect()
     }

@@ -26,9 +26,7 @@ pub struct PersistentQuery {
     pub sources: Vec<Arc<Source>>,
     /// `None` for the query that keeps a SOURCE TABLE.
     pub sink: Option<Arc<Source>>,
-    /// What the session had set.
     pub overrides: Properties,
-    /// Made by `INSERT INTO`.
     pub is_insert: bool,
     /// `None` for a query of an earlier release, or of a queries file.
     pub start: Option<Start>,
@@ -76,8 +74,7 @@ impl PersistentQuery {
         })
     }
 
-    /// Adds the query's operators to `app`, as the closure of `Streams::new` or `TestDriver::new`
-    /// does.
+    /// Adds the query's operators to a Streams topology.
     pub fn build(&self, app: &Topology, log: &ProcessingLog) {
         let builder = self.build_operators(app, log);
         if let Some(output) = &self.output {
@@ -85,7 +82,7 @@ impl PersistentQuery {
         }
     }
 
-    /// As [`PersistentQuery::build`], so that every record takes the operators.
+    /// Like [`PersistentQuery::build`], but without the fast path that bypasses the operators.
     pub(crate) fn build_operators<'a>(&self, app: &'a Topology, log: &ProcessingLog) -> Builder<'a> {
         let builder = Builder {
             app,
@@ -100,7 +97,7 @@ impl PersistentQuery {
         builder
     }
 
-    /// What limits the state of each group, if the query ends in an aggregation.
+    /// The size limit of each group's state, if the query ends in an aggregation.
     fn room(&self) -> Option<Room> {
         let (Op::Aggregate(aggregation), Some(output)) = (&self.step.origin().op, &self.output) else { return None };
         let changelog = self.topic_of(&aggregation.store, "changelog").name;
@@ -127,7 +124,7 @@ impl PersistentQuery {
         self.sink.iter().map(|sink| sink.layout()).chain(self.internal_topics()).collect()
     }
 
-    /// The store of its windows, and how many ms the time must be past the end of one to close it.
+    /// Returns the window store, and how many ms after its end a window closes.
     pub fn windows(&self) -> Option<(Store<Key, Values>, i64)> {
         self.step.walk().into_iter().find_map(|step| {
             let Op::Aggregate(aggregation) = &step.op else { return None };
@@ -137,7 +134,7 @@ impl PersistentQuery {
         })
     }
 
-    /// How many of its tasks on one partition may keep state.
+    /// The number of stateful tasks that the query may have per partition.
     pub fn stateful_parts(&self) -> usize {
         self.step.stateful_parts()
     }

@@ -24,7 +24,7 @@ pub struct Plan {
 pub(crate) struct Effects {
     pub(crate) new_topic: Option<NewTopic>,
     pub(crate) registrations: Vec<Registration>,
-    /// A topic, and which of its subjects go with it.
+    /// A topic to delete, and which of its subjects to delete with it.
     pub(crate) deletion: Option<(String, Vec<Part>)>,
 }
 
@@ -60,8 +60,8 @@ impl Plan {
     /// subjects that it has made.
     pub fn perform(&self, topics: &dyn Topics) -> SqlResult<()> {
         self.create_topic(topics)?;
-        // A new version of a subject cannot be taken back, so those come last, and among them the
-        // key, which seldom changes.
+        // New versions of existing subjects cannot be rolled back, so register them last, and the
+        // rarely changed key last of all.
         let mut registrations: Vec<_> = self.effects.registrations.iter().collect();
         registrations.shared_sort_by_key(|each| (!each.is_new_subject, each.part == Part::Key));
         let outcome = registrations.iter().try_for_each(|each| self.register(each));
@@ -78,7 +78,7 @@ impl Plan {
         let deletions =
             subjects.filter_map(|subject| Some(self.registry.as_ref()?.delete_subject(&subject, false).map_err(|error| error.to_string())));
         for error in deletions.chain(self.effects.new_topic.iter().map(|topic| topics.delete(&topic.name))).filter_map(Result::err) {
-            tracing::warn!("Could not take back what the refused statement {} has made: {error}", self.command.id);
+            tracing::warn!("Could not roll back the rejected statement {}: {error}", self.command.id);
         }
     }
 
@@ -102,8 +102,7 @@ impl Plan {
 
     /// The registry as it would be after this plan.
     pub(crate) fn rehearsed_registry(&self) -> Registry {
-        // A schema that is named by its id may have references, which only the real registry
-        // resolves.
+        // A schema given by id may have references, which only the real registry resolves.
         let own = self.effects.registrations.iter().filter(|each| each.id.is_none());
         let registered = own.map(|each| (subject(&each.topic, each.part), Some(each.schema.clone())));
         let deleted = self.effects.deletion.iter().flat_map(|(topic, parts)| parts.iter().map(|part| (subject(topic, *part), None)));

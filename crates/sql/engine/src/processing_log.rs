@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_sql_language::Value;
 use ottla_sql_language::ast::Expr;
 
-/// Hears of each record that cannot be read or written and each expression that fails.
+/// A callback for every serialization, deserialization and expression error.
 pub type ProcessingLog = Arc<dyn Fn(Incident) + Send + Sync>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,6 @@ pub enum IncidentKind {
     Serialization { topic: String, is_key: bool },
 }
 
-/// The log of one step.
 #[derive(Clone)]
 pub(crate) struct Logger {
     name: Arc<str>,

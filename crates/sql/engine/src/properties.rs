@@ -19,7 +19,7 @@ const COMMIT_INTERVAL: &str = "commit.interval.ms";
 /// ksqlDB's defaults, where they differ from the library's.
 const STREAMS_DEFAULTS: [(&str, &str); 3] =
     [(COMMIT_INTERVAL, "2000"), (GUARANTEE, "at_least_once"), ("statestore.cache.max.bytes", "10000000")];
-/// A pull query sees only committed rows. A query that has no new records commits nothing.
+/// Short, because pull queries see only committed rows. An idle query does not commit.
 const PERSISTENT_COMMIT_INTERVAL: &str = "100";
 
 #[derive(Clone, Copy, PartialEq)]
@@ -32,15 +32,14 @@ enum Kind {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Reach {
-    /// Only the server's file can set it.
+    /// Can be set only in the server config.
     Server,
-    /// It decides whether or how a statement is taken now.
+    /// Affects only the handling of the current request.
     Request,
-    /// It shapes a source or a persistent query, so the command keeps its value.
+    /// Affects a source or persistent query, so its value is stored in the command.
     Plan,
 }
 
-/// A property of the engine.
 #[derive(Clone, Copy)]
 pub(crate) struct Property {
     pub(crate) name: &'static str,
@@ -115,7 +114,7 @@ pub fn check_property(name: &str, value: &str) -> SqlResult<()> {
     }
 }
 
-/// The one name for all spellings of a property, or `None` if a session may not set it.
+/// Returns a property's canonical name, or `None` if a session may not set it.
 pub fn session_property(name: &str) -> Option<&str> {
     match find(name) {
         Some(property) => (property.reach != Reach::Server).then_some(name),
@@ -162,13 +161,12 @@ pub(crate) struct Settings {
     pub(crate) functions: ottla_sql_functions::Settings,
     /// The budget of persistent queries. That in `functions` is for the queries of clients.
     pub(crate) stored_budget: Arc<Budget>,
-    /// Only a replay has it.
+    /// Set only when a command is replayed.
     pub(crate) start: Option<Start>,
 }
 
 impl Settings {
-    /// Takes the engine's properties from a server's, which also has those of its listeners and
-    /// clients.
+    /// Extracts the engine's settings from all of a server's properties.
     pub(crate) fn of_server(properties: &Properties) -> SqlResult<Settings> {
         let is_ours = |name: &str| name.starts_with("ksql.") || streams_name(name).is_some_and(crate::streams_properties::is_known);
         let settings = Settings::default().with(properties.iter().filter(|(name, _)| is_ours(name)))?;
@@ -177,13 +175,13 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Lays a session's properties over these.
+    /// Returns these settings with a session's overrides applied.
     pub(crate) fn in_session(&self, session: &Properties) -> SqlResult<Settings> {
         self.clone().with(session.iter().filter(|(name, _)| find(name).is_none_or(|property| property.reach != Reach::Server)))
     }
 
-    /// The settings of a replay: what the command has kept, and from this server only what does not
-    /// shape a plan.
+    /// Returns the settings for replaying a command: its stored ones, plus server settings that do
+    /// not affect plans.
     pub(crate) fn in_replay(&self, command: &Command) -> SqlResult<Settings> {
         let overrides = command.overrides.iter().filter(|(name, _)| streams_name(name).is_some());
         let mut settings = Settings { streams: self.streams.clone(), start: command.start.clone(), ..Settings::default() };
@@ -191,8 +189,8 @@ impl Settings {
         settings.with(overrides.chain(&command.settings))
     }
 
-    /// What a command keeps, defaults included, so that neither another server's file nor a later
-    /// release changes its meaning.
+    /// Returns the settings to store in a command. Defaults are included, so that it means the same
+    /// on any server and release.
     pub(crate) fn kept(&self) -> Properties {
         let shaping = ALL.iter().filter(|property| property.reach == Reach::Plan).chain([&SERVICE_ID, &PERSISTENT_PREFIX]);
         let shaping = shaping.filter_map(|property| Some((property.name.to_owned(), self.text(*property)?.to_owned())));
@@ -275,7 +273,7 @@ impl Settings {
         self.streams.contains_key(name)
     }
 
-    /// Whether a task waits a while for an input that has no records.
+    /// Whether `max.task.idle.ms` makes a task wait for an empty input.
     pub(crate) fn waits_for_inputs(&self) -> bool {
         self.streams.get("max.task.idle.ms").is_some_and(|text| text.trim().parse().is_ok_and(|ms: i64| ms > 0))
     }

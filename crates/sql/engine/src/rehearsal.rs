@@ -1,5 +1,5 @@
-//! A registry that shows the schemas of statements that were only rehearsed, so that a later
-//! statement of the request can take its columns from them.
+//! A Schema Registry overlay for dry runs, so that a statement can infer columns from earlier ones
+//! in its request.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl SchemaRegistry for Rehearsed {
         }
     }
 
-    /// Bytes that are made in a rehearsal are never written, so any id will do.
+    /// Records serialized in a dry run are never written, so any id will do.
     fn register(&self, _: &str, _: &SchemaText) -> Result<i32, RegistryError> {
         Ok(REHEARSED_ID)
     }

@@ -29,7 +29,6 @@ impl fmt::Display for WindowType {
     }
 }
 
-/// The windows in the keys of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowInfo {
     pub kind: WindowType,
@@ -37,7 +36,6 @@ pub struct WindowInfo {
     pub size_ms: Option<i64>,
 }
 
-/// The column that gives a record its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimestampColumn {
     pub column: Name,
@@ -107,7 +105,6 @@ pub struct QueryTopic {
     pub value_format: FormatSpec,
 }
 
-/// All that decides the bytes of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyFormat {
     pub(crate) spec: FormatSpec,

@@ -16,7 +16,7 @@ pub struct AdHocSettings {
     pub allows_lambdas: bool,
     /// Whether a record that cannot be read ends the query.
     pub stops_at_unreadable: bool,
-    /// Whether a record whose TIMESTAMP column gives no time does.
+    /// Whether a record with an invalid TIMESTAMP column ends the query.
     pub stops_without_time: bool,
 }
 

@@ -1,4 +1,4 @@
-//! A query as ksqlDB's errors repeat it.
+//! Formats a query in the canonical form that ksqlDB's errors quote.
 
 use ottla_sql_language::aliases::{Aliases, joined};
 use ottla_sql_language::ast::{CreateAsSelect, Emit, Expr, ExprKind, Identifier, InsertInto, SelectItem, Statement};

@@ -9,8 +9,8 @@ use ottla_sql_language::{Column, LogicalSchema, Name};
 
 use crate::source::{KeyFormat, QueryTopic, Source};
 
-/// A step gives keys with the key columns of `schema`, and rows with its value columns.
-/// Expressions see only the row, so a row repeats the key's columns until the last projection.
+/// One node of a query plan. Expressions see only value columns, so rows carry a copy of the key
+/// until the last projection.
 #[derive(Clone)]
 pub(crate) struct Step {
     /// ksqlDB's name, which the processing log and the internal topics show.
@@ -29,11 +29,9 @@ pub(crate) enum Op {
     Filter(Term),
     /// Makes a new key. The row gets each part of it that is not one of its columns already.
     Rekey(Vec<KeyPart>),
-    /// Sends each row to the partition of its key.
     Repartition(Channel),
     /// Keeps the last row of each key in a store.
     Materialize(Channel),
-    /// Only changes the names of the columns.
     Rename,
     /// Adds a column for each table function.
     Explode(Vec<TableFunction>),
@@ -43,7 +41,7 @@ pub(crate) enum Op {
 }
 
 impl Op {
-    /// What EXPLAIN calls it.
+    /// The operator's name in EXPLAIN.
     pub(crate) fn title(&self) -> &'static str {
         match self {
             Op::Read(_) => "SOURCE",
@@ -59,7 +57,7 @@ impl Op {
     }
 }
 
-/// An expression with its code.
+/// An expression and its compiled form.
 #[derive(Clone)]
 pub(crate) struct Term {
     pub(crate) expression: Arc<Expr>,
@@ -78,8 +76,7 @@ pub(crate) struct KeyPart {
 /// A topic or a store, with the readers and writers of its records.
 #[derive(Clone)]
 pub(crate) struct Channel {
-    /// An internal one is named without the application's id and without `-repartition` or
-    /// `-changelog`.
+    /// Internal names omit the application id and the `-repartition` or `-changelog` suffix.
     pub(crate) layout: Arc<QueryTopic>,
     pub(crate) key: Serde,
     pub(crate) value: Serde,
@@ -95,14 +92,13 @@ pub(crate) struct Reading {
     pub(crate) needs_key: bool,
 }
 
-/// Where a persistent query writes.
 pub(crate) struct Sink {
     pub(crate) source: Arc<Source>,
     pub(crate) channel: Channel,
     pub(crate) time: Option<TimeColumn>,
 }
 
-/// Where a record's time stands.
+/// The location and format of a TIMESTAMP column.
 #[derive(Clone)]
 pub(crate) struct TimeColumn {
     pub(crate) in_key: bool,
@@ -110,8 +106,8 @@ pub(crate) struct TimeColumn {
     pub(crate) format: Option<TimestampFormat>,
 }
 
-/// Its rows have the columns `kept`, the results of `calls`, the columns `from_key`, and in a
-/// window its bounds.
+/// An aggregation step. Output columns: `kept`, the results of `calls`, `from_key`, then any window
+/// bounds.
 pub(crate) struct Aggregation {
     /// Empty if the rows have the group's key already.
     pub(crate) by: Vec<Term>,
@@ -138,7 +134,7 @@ pub(crate) struct Windowing {
     pub(crate) is_final: bool,
 }
 
-/// Its rows have the columns of the first input, then those of the second, then perhaps the key.
+/// A join step. Output columns: the first input's, the second's, then optionally the key.
 pub(crate) struct Joining {
     /// Never RIGHT, which is LEFT with the inputs swapped.
     pub(crate) kind: JoinKind,
@@ -156,7 +152,7 @@ pub(crate) enum How {
 }
 
 impl Step {
-    /// A step on this one that changes neither kind nor format.
+    /// Appends a step with the same kind and key format.
     pub(crate) fn then(self, name: impl Into<String>, op: Op, schema: LogicalSchema) -> Step {
         Step { name: name.into(), op, schema, kind: self.kind, key: self.key.clone(), inputs: vec![self] }
     }
@@ -188,8 +184,8 @@ impl Step {
         self.readings().any(|reading| reading.source.topic == topic && reading.from_beginning)
     }
 
-    /// The same steps on only what is written from now on. A table is then a stream of its changes.
-    /// As in ksqlDB's scalable push queries, a source with key columns gives no row without a key.
+    /// Returns the plan for a scalable push query: only new records, and tables as changelogs. As
+    /// in ksqlDB, keyed sources drop null keys.
     pub(crate) fn as_latest_changes(&self) -> Step {
         let op = match &self.op {
             Op::Materialize(_) => return self.inputs[0].as_latest_changes(),
@@ -226,7 +222,7 @@ impl Step {
         self.schema.value().count()
     }
 
-    /// The last step before which the rows are only filtered or computed one by one.
+    /// Returns the nearest step, going upstream, that is not a filter or per-row mapping.
     pub(crate) fn origin(&self) -> &Step {
         match self.op {
             Op::Filter(_) | Op::Rename | Op::Explode(_) | Op::Project(_) => self.inputs[0].origin(),

@@ -11,8 +11,7 @@ enum Rule {
 const ANY_COUNT: Rule = Rule::Between(0, i64::MAX);
 const SIZE: Rule = Rule::Between(1, i32::MAX as i64);
 
-/// A session cannot set where a query connects, how it logs in, or where it keeps files, so this
-/// lists what it can.
+/// An allowlist, because a session must not set addresses, credentials or file paths.
 const ALLOWED: [(&str, Rule); 19] = [
     ("auto.offset.reset", Rule::OneOf(&["earliest", "latest"])),
     ("batch.size", SIZE),

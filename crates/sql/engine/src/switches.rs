@@ -1,5 +1,5 @@
-//! What a server's or a session's properties forbid. A replay asks none of this, so a stricter
-//! server still runs the earlier statements.
+//! Enforces feature flags and limits. Replays skip these checks, so a stricter server still runs
+//! earlier statements.
 
 use ottla_sql_language::ast::{Constraint, Expr, ExprKind, Query, SelectItem, Statement};
 use ottla_sql_language::{SqlError, SqlResult};
@@ -75,7 +75,7 @@ pub(crate) fn check_query(query: &Query, settings: &Settings) -> SqlResult<()> {
 /// Refuses a topic that `ksql.readonly.topics` names. `attempt` begins the message.
 pub(crate) fn check_writable(topic: &str, attempt: &str, settings: &Settings) -> SqlResult<()> {
     for pattern in settings.text(READ_ONLY_TOPICS).unwrap_or_default().split(',').map(str::trim).filter(|pattern| !pattern.is_empty()) {
-        // Most patterns are a name or its beginning, and INSERT … VALUES comes here for each row.
+        // Avoid a regex for plain names and prefixes: this runs for every INSERT … VALUES.
         let (stem, is_open) = pattern.strip_suffix(".*").map_or((pattern, false), |stem| (stem, true));
         let matches = if stem.chars().all(|letter| letter.is_alphanumeric() || "_-".contains(letter)) {
             topic == stem || (is_open && topic.starts_with(stem))

@@ -11,10 +11,9 @@ use crate::topics::{NewTopic, TopicInfo, Topics, existing};
 use crate::wording::refuse;
 
 const WEEK_MS: i64 = 604_800_000;
-/// A query's topic has no such limits, because a row has the time of its source, whatever that is.
+/// These limits are lifted on a sink topic, because rows keep their source timestamps.
 const TIME_LIMITS: [&str; 2] = ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
 
-/// What a statement says about its topic.
 pub(crate) struct Wanted<'a> {
     source: &'a Source,
     partitions: Option<i32>,

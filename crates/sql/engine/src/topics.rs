@@ -1,4 +1,4 @@
-//! What the engine asks of a cluster's topics, and two forms of it that need no cluster.
+//! The engine's interface for topic administration, with in-memory and dry-run implementations.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub struct TopicInfo {
 pub struct NewTopic {
     pub name: String,
     pub partitions: i32,
-    /// `None` leaves it to the brokers.
+    /// `None` uses the broker default.
     pub replicas: Option<i16>,
     pub configs: Vec<(String, String)>,
 }
@@ -36,7 +36,6 @@ impl NewTopic {
     }
 }
 
-/// Topics that exist only in memory.
 #[derive(Default)]
 pub struct MemoryTopics(Mutex<BTreeMap<String, TopicInfo>>);
 
@@ -66,7 +65,7 @@ impl Topics for MemoryTopics {
     }
 }
 
-/// Shows the changes that are made to it, and passes none on.
+/// A dry-run overlay that records topic changes without applying them to the cluster.
 pub struct Sandbox<'a> {
     real: &'a dyn Topics,
     /// `None` for a deleted topic.

@@ -31,7 +31,7 @@ pub struct TransientQuery {
     pub schema: LogicalSchema,
     pub sources: Vec<Arc<Source>>,
     pub kind: SourceKind,
-    /// The caller counts the rows.
+    /// The LIMIT, which the caller enforces.
     pub limit: Option<u32>,
     /// Whether it reads from the start to the ends that the topics have now, and stops.
     pub ends: bool,
@@ -56,7 +56,7 @@ pub struct OutputRow {
 }
 
 impl OutputRow {
-    /// About how much memory the row takes.
+    /// The row's approximate memory size.
     pub fn bytes(&self) -> usize {
         size_of::<OutputRow>() + bytes_of_row(&self.columns) + bytes_of_row(&self.key)
     }
@@ -66,7 +66,6 @@ fn bytes_of_row(row: &[Value]) -> usize {
     row.iter().map(bytes_of).sum()
 }
 
-/// What a transient query is planned against.
 #[derive(Clone, Copy)]
 pub(crate) struct Surroundings<'a> {
     pub(crate) catalog: &'a Catalog,
@@ -136,7 +135,7 @@ impl TransientQuery {
         });
     }
 
-    /// How many of its tasks on one partition may keep state.
+    /// The number of stateful tasks that the query may have per partition.
     pub fn stateful_parts(&self) -> usize {
         self.step.stateful_parts()
     }
@@ -185,7 +184,7 @@ impl FinalRows {
         }
     }
 
-    /// About how much memory the rows take.
+    /// The rows' approximate memory size.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,25 +1,23 @@
-//! Pieces of messages that several checks share. Clients match on ksqlDB's words, so these are its
-//! words.
+//! Helpers for error messages. The wording is ksqlDB's, because clients match on it.
 
 use std::fmt::Display;
 
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Place, SqlError, SqlResult};
 
-/// Follows each refusal of a pull query.
+/// Appended to the error for a rejected pull query.
 pub(crate) const PULL_HELP: &str = "\nAdd EMIT CHANGES if you intended to issue a push query.";
 
-/// Refuses a statement because of the words at `place`.
+/// Returns an error located at `place`.
 pub(crate) fn refuse<T>(place: Place, message: impl Into<String>) -> SqlResult<T> {
     Err(SqlError::new(message).at(place))
 }
 
-/// An error whose text begins with its place.
+/// Returns an error whose message starts with its line and column.
 pub(crate) fn placed(place: Place, message: impl Display) -> SqlError {
     SqlError::new(if place.is_known() { format!("{place}: {message}") } else { message.to_string() }).at(place)
 }
 
-/// `A, B, C`.
 pub(crate) fn commas(parts: impl IntoIterator<Item = impl Display>) -> String {
     parts.into_iter().map(|part| part.to_string()).collect::<Vec<_>>().join(", ")
 }
@@ -34,7 +32,7 @@ pub(crate) fn series(parts: impl IntoIterator<Item = impl Display>, word: &str) 
     }
 }
 
-/// The ending of a noun for so many things.
+/// The plural suffix for `count` items.
 pub(crate) fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }

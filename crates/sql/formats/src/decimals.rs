@@ -1,4 +1,4 @@
-//! Fits a decimal to a column, at a cost that its exponent cannot raise.
+//! Rescales a decimal to a column's type, in time that does not depend on its exponent.
 
 pub(crate) use ottla_java::decimal::text;
 use ottla_java::decimal::{self, BigDecimal};

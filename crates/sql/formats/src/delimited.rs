@@ -36,7 +36,7 @@ impl Delimited {
         Ok(Delimited { columns: columns.to_vec(), delimiter, is_strict: spec.is_strict, is_internal: spec.is_internal })
     }
 
-    /// Takes a field from the front of `rest`, and leaves what ends it.
+    /// Consumes one field from `rest`, but not its terminator.
     fn field<'a>(&self, rest: &mut &'a str) -> Result<Cow<'a, str>, String> {
         let ends = |letter: char| letter == self.delimiter || letter == '\n' || letter == '\r';
         let Some(mut quoted) = rest.strip_prefix('"') else {

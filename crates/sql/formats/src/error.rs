@@ -2,18 +2,18 @@
 
 use std::fmt::Display;
 
-/// The characters of a record that a message may repeat.
+/// The maximum length of an error message, which may quote a record.
 const MAX_MESSAGE: usize = 1_000;
 
-/// What is to blame. It decides whether a record may be skipped.
+/// The cause of an error, which decides whether the record may be skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// The record does not fit the format or the columns. Only such a record may be skipped.
     Record,
-    /// The registry gave no answer. The record is to be tried again later.
+    /// The registry did not respond. Retry the record later.
     RegistryDown,
-    /// The registry refuses, or has a schema that cannot be used. This strikes every record alike, so
-    /// the query must stop without skipping one.
+    /// The registry rejects the request, or the schema is unusable. Every record would fail, so the
+    /// query stops without skipping.
     Setup,
 }
 
@@ -43,20 +43,20 @@ impl RecordError {
         RecordError { fault: Fault::Setup, message: message.to_string() }
     }
 
-    /// Puts what was being done before the message.
+    /// Prefixes the message with the operation that failed.
     #[cold]
     pub(crate) fn after(self, doing: impl Display) -> RecordError {
         RecordError { message: format!("{doing}{}", self.message), ..self }
     }
 }
 
-/// Why a registry did not do what it was asked. A subject or an id that it lacks is not an error.
+/// A failed registry request. A missing subject or id is not an error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryError {
-    /// It gave no answer, and may give one later.
+    /// No response. Retriable.
     #[error("{0}")]
     Unavailable(String),
-    /// It refuses the login, the request or the schema.
+    /// The credentials, request or schema were rejected.
     #[error("{0}")]
     Refused(String),
 }

@@ -32,7 +32,7 @@ pub enum Format {
     ProtobufNoSr,
 }
 
-/// Whether a single column stands in a record of its own, or bare.
+/// Whether a single column is serialized inside a record or as a bare value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Wrapping {
     Wrap,
@@ -79,7 +79,7 @@ impl Format {
         }
     }
 
-    /// Takes a name in any case.
+    /// Parses a format name, ignoring case.
     pub fn from_name(name: &str) -> SqlResult<Format> {
         let found = Format::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name));
         found.ok_or_else(|| SqlError::new(format!("Unknown format: {}", name.to_uppercase())))
@@ -123,13 +123,12 @@ impl Format {
         !matches!(self, Format::Kafka | Format::None)
     }
 
-    /// Returns the wrapping of a key with so many columns: a single one is bare where there is a choice.
+    /// Returns the wrapping of a key. A single column is unwrapped if the format offers a choice.
     pub fn key_wrapping(self, columns: usize) -> Option<Wrapping> {
         (columns == 1 && self.supports(Wrapping::Wrap) && self.supports(Wrapping::Unwrap)).then_some(Wrapping::Unwrap)
     }
 
-    /// Returns the wrapping of a value with so many columns. `stated` is the statement's
-    /// `WRAP_SINGLE_VALUE`, and `configured` is `ksql.persistence.wrap.single.values`.
+    /// `stated` is `WRAP_SINGLE_VALUE`; `configured` is `ksql.persistence.wrap.single.values`.
     pub fn value_wrapping(self, columns: usize, stated: Option<bool>, configured: Option<bool>) -> SqlResult<Option<Wrapping>> {
         match stated {
             Some(wraps) if !self.supports(Wrapping::of(wraps)) => {
@@ -176,14 +175,12 @@ pub struct FormatSpec {
     pub properties: BTreeMap<String, String>,
     /// `None` leaves it to the format, which wraps if it can.
     pub wrapping: Option<Wrapping>,
-    /// For columns that were guessed: a value that does not fit its type exactly makes its record
-    /// unreadable, where ksqlDB would cut or wrap it. So do bytes after the value.
+    /// For inferred columns: reject trailing bytes, truncation and overflow, unlike ksqlDB.
     pub is_strict: bool,
-    /// For a store or an internal topic, which must give back what it got: DELIMITED then tells an
-    /// empty text from NULL.
+    /// For stores and internal topics, which must round-trip: DELIMITED then distinguishes an empty
+    /// string from NULL.
     pub is_internal: bool,
-    /// For guessed columns that could not keep the names of their fields in a registered schema:
-    /// the field of each such column.
+    /// Maps inferred columns that had to be renamed to their field names in the registered schema.
     pub renamed: BTreeMap<Name, Name>,
 }
 

@@ -12,13 +12,12 @@ use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::error::RecordError;
 
-/// A key or a value that is to be read.
 #[derive(Clone, Copy)]
 pub(crate) struct Input<'a> {
     pub(crate) topic: &'a str,
     pub(crate) headers: &'a [RecordHeader],
     pub(crate) bytes: &'a [u8],
-    /// For each column, whether the caller looks at it. Empty if it looks at all.
+    /// Which columns the caller uses. Empty means all.
     pub(crate) used: &'a [bool],
 }
 
@@ -28,14 +27,14 @@ impl Input<'_> {
     }
 }
 
-/// The bytes of a list of columns in one format.
+/// Serializes and deserializes rows in one format.
 pub(crate) trait Layout: Any + Send + Sync {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError>;
 
-    /// Returns whether there are bytes, which a bare NULL has not.
+    /// Returns false if the row is serialized as null, as an unwrapped NULL is.
     fn write(&self, topic: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError>;
 
-    /// Returns true only if these bytes can be read, and their row is written as the same bytes.
+    /// True only if decoding and re-encoding these bytes reproduces them.
     fn is_canonical(&self, _bytes: &[u8]) -> bool {
         false
     }

@@ -33,8 +33,7 @@ pub use self::registry::{HttpRegistry, MemoryRegistry, SchemaRegistry, StoredSch
 pub use self::schemas::{Inferred, infer, schema_of};
 pub use self::serde::{Serde, validate};
 
-/// What the runner of test cases needs to write and read records by their registered schemas, and
-/// the server to fit a decimal to its column.
+/// Internals for the test case runner (schema-based I/O) and the server (decimal rescaling).
 pub mod internal {
     pub use crate::decimals::fit;
     pub use crate::registered::{Physical, message_name, options_of, unregistered_schema};

@@ -1,4 +1,4 @@
-//! Between columns and the schemas of a registry, in both directions.
+//! Converts between SQL columns and registered schemas.
 
 use ottla_data::{Logical, Schema, Type};
 use ottla_schema::SchemaType;
@@ -135,7 +135,7 @@ pub(crate) fn columns_of(stored: &StoredSchema, part: Part, spec: &FormatSpec, k
     Ok(fields.into_iter().map(|field| Column { name: field.name, sql_type: field.sql_type, namespace: namespace.clone() }).collect())
 }
 
-/// Returns `None` for a type that SQL lacks. A struct does without such a field.
+/// Returns `None` for a type that SQL lacks. Structs omit such fields.
 fn sql_type(schema: &Schema, keeps_case: bool) -> SqlResult<Option<SqlType>> {
     Ok(Some(match (&schema.ty, schema.logical()) {
         (_, Some(Logical::Date)) => SqlType::Date,

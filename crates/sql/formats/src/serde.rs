@@ -17,13 +17,12 @@ use crate::registered::{Registered, Unchecked, Unregistered};
 use crate::registry::SchemaRegistry;
 use crate::schemas::spec_for_insert;
 
-/// Refuses columns that the format cannot hold, in ksqlDB's words. It asks no registry.
+/// Rejects columns that the format cannot hold, with ksqlDB's messages. Does no I/O.
 pub fn validate(spec: &FormatSpec, part: Part, columns: &[Column]) -> SqlResult<()> {
     Serde::new(spec, part, columns, None).map(drop)
 }
 
-/// Reads and writes the columns of a key or of a value. Clones share what they have learnt from the
-/// registry, and any thread may use them. A call blocks while it fetches or registers a schema.
+/// A thread-safe serde for a key or value. Clones share a schema cache; a miss blocks.
 #[derive(Clone)]
 pub struct Serde {
     /// `None` if there is no column.
@@ -117,15 +116,14 @@ impl Serde {
         })
     }
 
-    /// Returns true only if these bytes can be read, and their row is written as the same bytes.
+    /// True only if decoding and re-encoding these bytes reproduces them.
     #[inline]
     pub fn is_canonical(&self, bytes: &[u8]) -> bool {
         self.layout.as_ref().is_some_and(|layout| layout.is_canonical(bytes))
     }
 
-    /// Returns a way from these records to those of `to`, if both are objects in plain JSON. `copies`
-    /// names for each column of `to` the column here that it repeats, if any. `looked_at` says which
-    /// columns here need their values.
+    /// Returns a transcoder to `to`, if both are plain JSON objects. `copies` gives each output
+    /// column's input column, if any. `looked_at` marks the inputs to decode.
     pub fn transcript(&self, to: &Serde, copies: &[Option<usize>], looked_at: &[bool]) -> Option<Transcript> {
         self.as_json()?.transcript(to.as_json()?, copies, looked_at)
     }
@@ -134,7 +132,6 @@ impl Serde {
         (self.layout.as_deref()? as &dyn Any).downcast_ref()
     }
 
-    /// As [`Serde::write`], into bytes of their own.
     pub fn to_bytes(&self, topic: &str, row: &[Value]) -> Result<Option<Vec<u8>>, RecordError> {
         let mut bytes = Vec::new();
         Ok(self.write(topic, row, &mut bytes)?.then_some(bytes))

@@ -59,7 +59,6 @@ pub(crate) fn items(value: &Value) -> &[Value] {
     if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
 }
 
-/// Returns any number as a double.
 pub(crate) fn double(value: &Value) -> Outcome<f64> {
     match value {
         Value::Integer(number) => Ok((*number).into()),

@@ -17,11 +17,9 @@ pub const ROW_TIMEOUT: &str = "ksql.query.row.timeout.ms";
 
 /// Above this size a row also counts towards the limit of all large rows together.
 pub const LARGE_ROW: usize = 1 << 20;
-/// The work between two looks at the clock, of which an ordinary row needs none. A call counts as
-/// one step, and as one more for each KiB.
+/// Steps between clock checks; most rows need none. A call is one step, plus one per KiB.
 const STEPS_BETWEEN_LOOKS: usize = 64;
 
-/// Why a query cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OverBudget {
     #[error("A row takes more than {0} bytes. Select less, or raise {ROW_BYTES}.")]
@@ -30,7 +28,7 @@ pub enum OverBudget {
     LargeRows(usize),
     #[error("A row takes more than {} ms to compute. Simplify the query, or raise {ROW_TIMEOUT}.", .0.as_millis())]
     RowTime(Duration),
-    /// The moment that [`Meter::until`] has named is past.
+    /// The deadline given to [`Meter::until`] has passed.
     #[error("The query has run out of time.")]
     Deadline,
 }
@@ -41,13 +39,13 @@ impl From<OverBudget> for SqlError {
     }
 }
 
-/// The limits that the queries of a server share. The default has none.
+/// Memory and time limits shared by a server's queries. Unlimited by default.
 #[derive(Debug)]
 pub struct Budget {
     row_bytes: usize,
     large_rows_bytes: usize,
     row_time: Duration,
-    /// The size up to which a row passes both limits of memory.
+    /// Rows up to this size are below both memory limits.
     small_bytes: usize,
     taken: AtomicUsize,
 }
@@ -63,14 +61,14 @@ impl Budget {
         Budget { row_bytes, large_rows_bytes, row_time, small_bytes: row_bytes.min(LARGE_ROW), taken: AtomicUsize::new(0) }
     }
 
-    /// Counts a large row for as long as the result lives.
+    /// Reserves memory for a large row until the returned guard is dropped.
     pub fn charge(self: &Arc<Budget>, bytes: usize) -> Result<Charge, OverBudget> {
         let mut charge = Charge { budget: Arc::clone(self), bytes: 0 };
         charge.raise_to(bytes).map(|()| charge)
     }
 }
 
-/// A part of what all large rows together may take.
+/// A reservation from the shared budget for large rows.
 pub struct Charge {
     budget: Arc<Budget>,
     bytes: usize,
@@ -97,8 +95,7 @@ pub fn row_bytes(row: &[Value], columns: &[Column]) -> usize {
     row.iter().zip(columns).map(|(value, column)| ELEMENT_BYTES + size_of(value, Some(&column.sql_type))).sum()
 }
 
-/// Counts as the limit of one value does, and also the names of fields, which JSON repeats for each
-/// struct.
+/// Estimates a value's size, including the field names that JSON repeats for each struct.
 #[inline]
 pub(crate) fn size_of(value: &Value, sql_type: Option<&SqlType>) -> usize {
     match value {
@@ -129,7 +126,7 @@ fn size_of_parts(value: &Value, sql_type: Option<&SqlType>) -> usize {
     }
 }
 
-/// What one row has taken so far. All expressions that make the row use the same meter.
+/// Tracks the memory and time used by all expressions of one row.
 #[derive(Default)]
 pub struct Meter {
     /// The size of the values that are alive.
@@ -141,7 +138,6 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// A meter for a row of a query that must end at `deadline`.
     pub fn until(deadline: Option<Instant>) -> Meter {
         Meter { deadline, ..Meter::default() }
     }
@@ -172,7 +168,7 @@ impl Meter {
         self.charge.get_or_insert_with(|| Charge { budget: Arc::clone(budget), bytes: 0 }).raise_to(bytes)
     }
 
-    /// Counts one operation on so many bytes.
+    /// Accounts for one operation on `bytes` bytes.
     #[inline]
     pub(crate) fn step(&mut self, budget: &Budget, bytes: usize) -> Result<(), OverBudget> {
         self.steps += 1 + (bytes >> 10);

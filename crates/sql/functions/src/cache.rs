@@ -1,4 +1,4 @@
-//! Keeps what a call has compiled from a text: a regular expression, a pattern, a zone or a path.
+//! A per-call cache of compiled regexes, time patterns, time zones and JSON paths.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -7,14 +7,14 @@ use ottla_wire::internal::sync::Mutex;
 
 use crate::failure::Outcome;
 
-/// How many texts are kept when they differ from row to row.
+/// The number of cached entries for an argument that varies by row.
 const CAPACITY: usize = 32;
 
 type Compile<T> = Box<dyn Fn(&str) -> Outcome<T> + Send + Sync>;
 
 pub(crate) struct Cache<T> {
     compile: Compile<T>,
-    /// A constant stays here, where threads read it without a lock.
+    /// The first entry, which serves a constant argument without a lock.
     first: OnceLock<(String, Outcome<T>)>,
     others: Mutex<HashMap<String, Arc<Outcome<T>>>>,
 }

@@ -1,4 +1,4 @@
-//! `CAST`, and the narrower conversions that SQL makes by itself.
+//! `CAST` and implicit conversions.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::{decimal, java};
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Mode {
-    /// `CAST`, which rounds and cuts.
+    /// `CAST`, which rounds and truncates.
     Explicit,
     /// `CAST` without `ksql.cast.strings.preserve.nulls`, where NULL can become `'null'`.
     ExplicitPrintingNull,
@@ -148,8 +148,7 @@ fn to_decimal(number: &BigDecimal, to: &SqlType, mode: Mode) -> Outcome {
     Ok(fitted.into())
 }
 
-/// Returns the type that holds `from` and `to` if SQL converts the first to the second by itself.
-/// A literal also converts to and from a string.
+/// Returns the common type if `from` coerces to `to`. Literals also coerce to and from strings.
 pub(crate) fn implicit(from: &SqlType, to: &SqlType, is_literal: bool) -> Option<SqlType> {
     use SqlType::{Array, BigInt, Boolean, Bytes, Decimal, Double, Integer, Map, Struct};
     let is_allowed = match (from, to) {
@@ -175,7 +174,7 @@ pub(crate) fn implicit(from: &SqlType, to: &SqlType, is_literal: bool) -> Option
     is_allowed.then(|| to.clone())
 }
 
-/// Returns whether SQL converts values of `from` to `to` by itself. A single value may still not fit.
+/// Whether `from` converts implicitly to `to`. Individual values may still not fit.
 pub fn can_coerce(from: &SqlType, to: &SqlType) -> bool {
     implicit(from, to, false).is_some()
 }

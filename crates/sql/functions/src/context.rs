@@ -1,4 +1,4 @@
-//! What a compiled expression sees while it runs.
+//! The evaluation context of a compiled expression.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ pub(crate) type Code = Arc<dyn Fn(&mut Context) -> Outcome + Send + Sync>;
 
 /// A lambda can fail for each element of an array, and the log needs only the first failures.
 const MAX_REPORTS: u32 = 100;
-/// What a call of a lambda counts as work.
+/// The work charged for one lambda call.
 const CALL_BYTES: usize = 32;
 
 pub(crate) struct Context<'a> {
@@ -24,12 +24,11 @@ pub(crate) struct Context<'a> {
     work: usize,
     budget: &'a Arc<Budget>,
     meter: &'a mut Meter,
-    /// Set once the row has passed its budget.
     over: Option<OverBudget>,
 }
 
 impl<'a> Context<'a> {
-    /// Runs code over a row. If it fails, `report` hears why, and the result is the default.
+    /// Evaluates code on a row. On error it calls `report` and returns the default value.
     #[inline]
     pub(crate) fn run<T: Default>(
         row: &'a [Value],
@@ -76,13 +75,11 @@ impl<'a> Context<'a> {
         Failure::new(self.over.get_or_insert(over).to_string())
     }
 
-    /// Returns the size of the values that are alive. An operation notes it before it computes its
-    /// operands, which die with it.
+    /// The size of the live values. An operation records it first, to release its operands later.
     pub(crate) fn held(&self) -> usize {
         self.meter.held
     }
 
-    /// Counts that values of this size have died.
     pub(crate) fn release(&mut self, bytes: usize) {
         self.meter.held -= bytes;
     }
@@ -92,7 +89,7 @@ impl<'a> Context<'a> {
         self.meter.make_room(self.budget, bytes).map_err(|over| self.exceed(over))
     }
 
-    /// Counts a value that an operation is about to walk through.
+    /// Charges the work of traversing a value.
     #[inline]
     pub(crate) fn read(&mut self, value: &Value) -> Outcome<()> {
         match value {
@@ -104,7 +101,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Checks and counts a new value. Of all that was made since `before`, only it stays alive.
+    /// Checks and charges a result, and releases the temporaries created since `before`.
     pub(crate) fn made(&mut self, before: usize, value: Value) -> Outcome {
         let mut size = 0;
         let fits = limits::weigh(&value, &mut size);

@@ -8,7 +8,7 @@ use ottla_sql_language::{MAX_PRECISION, SqlResult, SqlType, Value};
 
 use crate::failure::{Failure, Outcome, fail};
 
-/// The most digits and the largest scale of a text. More could not fit any type.
+/// The maximum digit count and scale of a parsed decimal. More would not fit any type.
 const MAX_DIGITS: usize = 2 * MAX_PRECISION as usize;
 
 /// Returns the digits before and after the point that hold every value of an exact type.
@@ -77,13 +77,11 @@ pub(crate) fn fit(number: &BigDecimal, to: &SqlType) -> Outcome<BigDecimal> {
     Ok(rounded)
 }
 
-/// Whether a value of the type can hold a decimal.
 pub fn has_decimals(sql_type: &SqlType) -> bool {
     sql_type.contains(&|inner| matches!(inner, SqlType::Decimal { .. }))
 }
 
-/// Gives each decimal in a value exactly the places of its type, unless that would round it.
-/// As keys and in sets, 1.5, 1.50 and 1.500 would be three values.
+/// Losslessly rescales a value's decimals to their type, so that 1.5 and 1.50 are the same key.
 pub fn at_scale(value: &Value, sql_type: &SqlType) -> Value {
     match (value, sql_type) {
         (Value::Decimal(number), SqlType::Decimal { .. }) => rescaled(number, sql_type).map_or_else(|| value.clone(), Value::from),
@@ -101,7 +99,7 @@ pub fn at_scale(value: &Value, sql_type: &SqlType) -> Value {
 /// The same number with the scale of the type `to`, or `None` if it stays as it is.
 fn rescaled(number: &BigDecimal, to: &SqlType) -> Option<BigDecimal> {
     let ((whole, scale), own) = (digits(to), number.fractional_digit_count());
-    // A record's exponent must not raise the cost. Rounding up adds one digit to what a type holds.
+    // Bound the cost for huge exponents. Allow one extra digit, which rounding up can add.
     if own != scale && whole_digits(number) <= whole + 1 { set_scale(number, scale) } else { None }
 }
 

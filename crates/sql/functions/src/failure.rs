@@ -1,8 +1,8 @@
-//! Why an expression has no value for a row.
+//! Per-row evaluation errors.
 
 use ottla_sql_language::{SqlError, Value};
 
-/// Why an expression has no value for one row. `Display` gives the cause.
+/// An evaluation error for one row.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
@@ -10,7 +10,7 @@ pub struct Failure {
     is_fatal: bool,
 }
 
-/// Hears of each failure, for the processing log.
+/// A callback that passes evaluation errors to the processing log.
 pub type Report<'a> = &'a mut dyn FnMut(Failure);
 
 pub(crate) type Outcome<T = Value> = Result<T, Failure>;
@@ -33,13 +33,11 @@ impl Failure {
         Failure { message: format!("{what}: {}", self.message), ..self }
     }
 
-    /// A value is not of the type that its column or expression has.
     pub(crate) fn wrong_type() -> Failure {
         Failure::new("A value does not have the type of its column")
     }
 }
 
-/// Java's patterns and zones give their causes as texts.
 impl From<String> for Failure {
     fn from(message: String) -> Failure {
         Failure::new(message)

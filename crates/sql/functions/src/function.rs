@@ -10,7 +10,6 @@ use crate::failure::{Failure, Outcome};
 use crate::settings::Settings;
 use crate::signature::Signature;
 
-/// How a function relates rows to results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FunctionKind {
     Scalar,
@@ -54,7 +53,7 @@ pub(crate) type Prepared = Box<dyn Fn(Arguments) -> Outcome + Send + Sync>;
 #[derive(Clone, Copy)]
 pub(crate) enum Body {
     Plain(fn(Arguments) -> Outcome),
-    /// Makes the code of one call from the types of its arguments, so that the call can keep a cache.
+    /// Builds the code for one call site from its argument types, so that it can keep a cache.
     Prepared(fn(&[Option<SqlType>]) -> Prepared),
     /// Gets the arguments that are values, and the bodies of those that are lambdas.
     Lambda(fn(Arguments, &[Code], &mut Context) -> Outcome),
@@ -62,7 +61,7 @@ pub(crate) enum Body {
     Aggregate(fn(&Setup) -> SqlResult<Folding>),
 }
 
-/// What is known of a call of an aggregate before it runs.
+/// The compile-time arguments of an aggregate call.
 pub(crate) struct Setup<'a> {
     /// The type of the first argument.
     pub(crate) input: &'a SqlType,

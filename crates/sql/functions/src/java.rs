@@ -1,4 +1,4 @@
-//! What values inherit from Java: their texts, their order, and the order of a map's entries.
+//! Java-compatible formatting, comparison and map ordering of values.
 
 use std::cmp::Ordering;
 
@@ -15,7 +15,7 @@ use crate::failure::{Failure, Outcome, fail};
 use crate::limits::{push, push_list};
 use crate::time::{clock_text, date_text, timestamp_text};
 
-/// Orders two values of one type as `compareTo` does: NaN is the largest double, and bytes have a sign.
+/// Compares like Java's `compareTo`: NaN is the largest double, and bytes are signed.
 pub(crate) fn compare(left: &Value, right: &Value) -> Outcome<Ordering> {
     Ok(match (left, right) {
         (Value::Boolean(left), Value::Boolean(right)) => left.cmp(right),
@@ -32,7 +32,7 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Outcome<Ordering> {
     })
 }
 
-/// Returns the largest or the smallest of the values that are not NULL, and the first of equal ones.
+/// Returns the largest or smallest non-NULL value, and the first one on a tie.
 pub(crate) fn extreme(values: &[Value], wanted: Ordering) -> Outcome {
     let mut best = &Value::Null;
     for value in values.iter().filter(|value| !value.is_null()) {
@@ -43,7 +43,7 @@ pub(crate) fn extreme(values: &[Value], wanted: Ordering) -> Outcome {
     Ok(best.clone())
 }
 
-/// Returns the entries in the order of a `HashMap` that was made for them, if the keys are strings.
+/// Returns string-keyed entries in the order of a presized Java `HashMap`.
 pub(crate) fn in_map_order(entries: &Entries) -> Vec<(&Value, &Value)> {
     let order = hash::map_order(entries.keys().map(|key| key.as_str().unwrap_or("")), entries.len());
     order.into_iter().filter_map(|index| entries.get_index(index)).collect()
@@ -61,7 +61,7 @@ pub(crate) fn from_base64(text: &str) -> Outcome<Bytes> {
     ENGINE.decode(text).map(Bytes::from).map_err(|error| Failure::new(format!("Illegal base64: {error}")))
 }
 
-/// Prints as `toString` does. Differs: Java prints only the length of bytes, and here they are Base64.
+/// Formats like Java's `toString`, except that bytes print as Base64, not as their length.
 pub(crate) fn text(value: &Value, sql_type: &SqlType) -> Outcome<String> {
     let mut out = String::new();
     write(value, sql_type, &mut out)?;

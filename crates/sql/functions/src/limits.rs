@@ -1,7 +1,6 @@
 //! How large a value may become, and how much work one row may cause.
 //!
-//! Every result of a function or a constructor is weighed. A function whose result can be many times
-//! larger than its arguments also asks here before it allocates.
+//! Every result's size is checked. Functions that can expand their input check before allocating.
 
 use ottla_sql_language::{SqlError, SqlResult, SqlType, Value};
 
@@ -13,7 +12,7 @@ pub const MAX_VALUE_BYTES: usize = 16 << 20;
 
 pub(crate) const ELEMENT_BYTES: usize = 16;
 
-/// What one expression may read and make for one row in all. This ends lambdas inside lambdas.
+/// The total bytes that an expression may read and create per row. It bounds nested lambdas.
 pub(crate) const MAX_WORK_BYTES: usize = 16 * MAX_VALUE_BYTES;
 
 /// Lambdas can double a type at each level of a short statement.
@@ -49,7 +48,7 @@ pub(crate) fn weigh_element(value: &Value, total: &mut usize) -> Outcome<()> {
     weigh(value, total)
 }
 
-/// Appends to a text, unless it would pass the limit.
+/// Appends to a string within the size limit.
 pub(crate) fn push(text: &mut String, more: &str) -> Outcome<()> {
     check_bytes(text.len() + more.len())?;
     text.push_str(more);
@@ -78,7 +77,7 @@ pub(crate) fn array(items: impl IntoIterator<Item = Value>) -> Outcome {
     Ok(Value::Array(items.into()))
 }
 
-/// Puts new elements in the place of an aggregate's state, unless they pass the limit.
+/// Replaces the elements of an aggregate's state, within the size limit.
 pub(crate) fn replace_state(state: &mut Value, items: impl IntoIterator<Item = Value>) -> Outcome<()> {
     let next = Value::array(items);
     weigh(&next, &mut 0)?;

@@ -7,7 +7,7 @@ use ottla_sql_language::Value;
 pub fn bytes_of(value: &Value) -> usize {
     /// The counters of an `Arc`, and what the allocator adds.
     const ALLOCATION: usize = 32;
-    /// The hash of a map's entry, and its place in the index.
+    /// The per-entry overhead of a map: its hash and index slot.
     const ENTRY: usize = 24;
     let held = match value {
         Value::Decimal(number) => size_of::<BigDecimal>() + number.as_bigint_and_scale().0.bits() as usize / 8,

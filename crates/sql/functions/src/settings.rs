@@ -6,7 +6,6 @@ use ottla_sql_language::{SqlError, SqlResult};
 
 use crate::budget::Budget;
 
-/// The properties that change what expressions do.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// `ksql.nested.error.set.null`
@@ -17,7 +16,7 @@ pub struct Settings {
     pub collect_list_limit: usize,
     /// `ksql.functions.collect_set.limit`
     pub collect_set_limit: usize,
-    /// It comes from the server, and never from a statement.
+    /// Set by the server, never by a statement.
     pub budget: Arc<Budget>,
 }
 

@@ -14,7 +14,7 @@ use crate::decimal;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Declared {
     Plain(SqlType),
-    /// As a result it holds every argument that is declared so.
+    /// As a return type: wide enough for all arguments declared as `Decimal`.
     Decimal,
     /// A result with only the digits before the point of those arguments.
     WholeDecimal,
@@ -43,7 +43,6 @@ pub(crate) struct Signature {
     pub(crate) result: Declared,
 }
 
-/// What stands in a call.
 pub(crate) enum Actual {
     Null,
     Unit,
@@ -97,7 +96,7 @@ impl Declared {
         }
     }
 
-    /// Returns the type in which the function gets an argument of the type `actual`, if it takes it.
+    /// Returns the type to which an argument of type `actual` is converted, if it is accepted.
     pub(crate) fn bind(&self, actual: &SqlType, may_cast: bool, bindings: &mut Bindings) -> Option<SqlType> {
         let may_cast = may_cast && !self.is_generic();
         match (self, actual) {
@@ -130,7 +129,7 @@ impl Declared {
         }
     }
 
-    /// Returns the type that this one is in a call.
+    /// Substitutes a call's bindings for the generic types.
     pub(crate) fn resolve(&self, bindings: &Bindings) -> SqlResult<SqlType> {
         let unknown = || SqlError::new(format!("Could not find mapping for generic type: {self}. Cast NULL to the type that you mean."));
         match self {
@@ -159,7 +158,7 @@ impl Bindings {
 }
 
 impl Signature {
-    /// Returns `None` for a text that is wrong, which a test rules out for every function.
+    /// Returns `None` for a malformed signature, which a test rules out.
     pub(crate) fn parse_all(texts: &[&str]) -> Option<Vec<Signature>> {
         let expanded = texts.iter().flat_map(|text| {
             let (types, text) = text.split_once(": ").unwrap_or(("", text));
@@ -183,7 +182,7 @@ impl Signature {
         Some(Signature { formals: items(formals).map(formal).collect::<Option<_>>()?, result: Declared::parse(result)? })
     }
 
-    /// Returns the parameter for each of `count` arguments, if the overload takes so many.
+    /// Returns the parameter for each of `count` arguments, if the overload accepts that many.
     pub(crate) fn formals_for(&self, count: usize) -> Option<Vec<&Formal>> {
         let repeats = count.checked_sub(self.formals.iter().filter(|formal| !formal.is_variadic).count())?;
         let formals = self.formals.iter().flat_map(|formal| std::iter::repeat_n(formal, if formal.is_variadic { repeats } else { 1 }));
@@ -202,14 +201,14 @@ impl Signature {
         self.formals_for(actuals.len()).is_some_and(|formals| formals.iter().zip(actuals).all(fits))
     }
 
-    /// Of two overloads that take a call, the one with the higher rank is chosen.
+    /// The priority among matching overloads. The highest wins.
     fn rank(&self) -> impl Ord {
         let generics = self.formals.iter().filter(|formal| formal.declared.is_generic()).count();
         (!self.formals.iter().any(|formal| formal.is_variadic), self.formals.len(), std::cmp::Reverse(generics))
     }
 }
 
-/// Chooses an overload as ksqlDB does: one that needs no cast, or else the only one that casts can reach.
+/// Resolves overloads as ksqlDB does: an exact match, or else the only match after casts.
 pub(crate) fn choose<'a>(name: &str, signatures: &'a [Signature], actuals: &[Actual], may_cast: bool) -> SqlResult<&'a Signature> {
     let taking = |may_cast| signatures.iter().filter(|signature| signature.takes(actuals, may_cast)).collect::<Vec<_>>();
     let mut candidates = Some(taking(false)).filter(|exact| !exact.is_empty()).unwrap_or_else(|| taking(may_cast));

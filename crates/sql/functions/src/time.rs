@@ -1,4 +1,4 @@
-//! The texts of dates and times in casts, comparisons and `INSERT`, and `TIMESTAMP_FORMAT`.
+//! Parses and formats dates and times for casts, comparisons, `INSERT` and `TIMESTAMP_FORMAT`.
 
 use std::sync::{Arc, LazyLock};
 

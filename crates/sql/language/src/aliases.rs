@@ -8,10 +8,10 @@ use crate::schema::Column;
 
 const GENERATED: &str = "KSQL_COL";
 
-/// The stem of the name of a join's key that no source has.
+/// The base name of a join key that is not a column of any source.
 pub const SYNTHETIC_KEY: &str = "ROWKEY";
 
-/// Hands out names that differ from those of given columns, and from each other.
+/// Generates unique column aliases.
 #[derive(Default)]
 pub struct Aliases {
     /// The numbers that are taken, by stem. A name without a number takes 0.

@@ -1,8 +1,8 @@
-//! The error of every step from a statement's text to its result, and places in that text.
+//! The SQL error type, and source spans.
 
 use std::fmt;
 
-/// A stretch of a statement's text. The default stands for "nowhere", as in a node that a rewrite made.
+/// A span of a statement's text. The default means unknown, as for a generated node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Place {
     /// The first byte, counted from the start of the text that was parsed.
@@ -16,12 +16,11 @@ pub struct Place {
 }
 
 impl Place {
-    /// Whether this is a place in a text.
     pub fn is_known(self) -> bool {
         self.line != 0
     }
 
-    /// The stretch from this place's start to the end of `last`.
+    /// The span from the start of this one to the end of `last`.
     pub fn through(self, last: Place) -> Place {
         Place { end: last.end.max(self.end), ..self }
     }
@@ -34,26 +33,24 @@ impl fmt::Display for Place {
     }
 }
 
-/// Why a statement was refused or an evaluation failed. It prints its message alone.
+/// A rejected statement or a failed evaluation. `Display` prints only the message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct SqlError {
-    /// The whole text, which holds ksqlDB's words where clients match on them.
+    /// Uses ksqlDB's wording where clients match on it.
     pub message: String,
-    /// The words of the statement that are to blame.
+    /// The offending part of the statement.
     pub place: Option<Place>,
 }
 
-/// The result of a step that can refuse a statement.
 pub type SqlResult<T> = Result<T, SqlError>;
 
 impl SqlError {
-    /// An error without a place.
     pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), place: None }
     }
 
-    /// Points at `place`, unless the error has a place already: the innermost one is the most useful.
+    /// Sets the span unless there is one: the innermost is the most useful.
     #[must_use]
     pub fn at(mut self, place: Place) -> Self {
         if self.place.is_none() && place.is_known() {
@@ -62,7 +59,6 @@ impl SqlError {
         self
     }
 
-    /// Puts `prefix` before the message, with nothing between them.
     #[must_use]
     pub fn prefixed(mut self, prefix: impl fmt::Display) -> Self {
         self.message = format!("{prefix}{}", self.message);

@@ -1,5 +1,4 @@
-//! Prints the syntax tree as ksqlDB does. The text of a statement parses to the same tree, unless
-//! it had secrets.
+//! Formats the syntax tree as ksqlDB does. The output round-trips, except for masked secrets.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -13,7 +12,6 @@ use crate::mask::{CONNECTOR_CLASS, MASK};
 use crate::name::{Quoting, quoted_if_needed};
 use crate::value::Value;
 
-/// The expression as SQL, with names quoted by `quoting`.
 pub fn format_expression(expression: &Expr, quoting: Quoting) -> String {
     Sql(expression, quoting).to_string()
 }
@@ -103,7 +101,7 @@ impl<'a> Sql<'a> {
         commas(children.iter().map(move |child| self.of(child)))
     }
 
-    /// What stands before `[` or `->`, which bind more tightly than a sign.
+    /// Formats the operand of `[` or `->`, which bind more tightly than a sign.
     fn base(self, base: &'a Expr) -> impl Display {
         let is_signed = matches!(base.kind, ExprKind::Sign { .. });
         With(move |f: &mut Formatter<'_>| write!(f, "{}{}{}", when(is_signed, "("), self.of(base), when(is_signed, ")")))
@@ -172,7 +170,7 @@ impl Display for Expr {
     }
 }
 
-/// Prints the name as a statement needs it.
+/// Quotes the name if needed.
 impl Display for Identifier {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(&quoted_if_needed(&self.name))

@@ -1,9 +1,8 @@
-//! Cuts text into tokens. Every character belongs to one, so a shell can colour and complete text
-//! that does not parse yet.
+//! A lossless tokenizer, so that the shell can highlight and complete text that does not parse.
 
 use crate::error::Place;
 
-/// Words that are names only in quotes, sorted.
+/// Reserved words, which must be quoted to be identifiers. Sorted.
 #[rustfmt::skip]
 const RESERVED: &[&str] = &[
     "ADVANCE", "ALL", "AND", "AS", "AT", "BEGINNING", "BETWEEN", "BY", "CASE", "CAST", "CATALOG", "CONNECTOR", "CONNECTORS", "CREATE",
@@ -15,7 +14,7 @@ const RESERVED: &[&str] = &[
     "WHERE", "WINDOW", "WITH", "WITHIN", "YEARS",
 ];
 
-/// The words that have a meaning in some statement, sorted.
+/// All keywords, sorted.
 #[rustfmt::skip]
 pub const KEYWORDS: &[&str] = &[
     "ADD", "ADVANCE", "ALL", "ALTER", "AND", "ARRAY", "AS", "ASSERT", "BEGINNING", "BETWEEN", "BIGINT", "BOOLEAN", "BY", "BYTES", "CASE",
@@ -65,7 +64,7 @@ pub enum TokenKind {
     Directive,
     /// A string, quoted name or comment that the text does not close.
     Unterminated,
-    /// A character that has no place in SQL.
+    /// A character that is invalid in SQL.
     Unknown,
 }
 
@@ -98,8 +97,7 @@ impl Token<'_> {
     }
 }
 
-/// Returns what a character is and what to write instead, if it only looks like one of SQL's. Such
-/// characters come with text that is copied from a web page or a chat.
+/// Returns the name of a confusable character, such as a pasted curly quote, and a suggested fix.
 pub(crate) fn lookalike(token: &Token<'_>) -> Option<(&'static str, &'static str)> {
     Some(match token.text.chars().next().filter(|_| token.kind == TokenKind::Unknown)? {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "Replace it with an ordinary space."),
@@ -198,7 +196,7 @@ fn scan_number(bytes: &[u8]) -> (TokenKind, usize) {
         [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..] => (kind, end) = (TokenKind::Float, digits(end + 2)),
         _ => {}
     }
-    // A name may begin with a digit, and the longer reading wins.
+    // A name may begin with a digit, and the longest match wins.
     let word = run(bytes, 0, is_word_byte);
     if word > end { (TokenKind::Word, word) } else { (kind, end) }
 }

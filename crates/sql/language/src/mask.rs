@@ -3,13 +3,11 @@
 
 use crate::lexer::{Token, TokenKind, tokens};
 
-/// What stands for a hidden value.
 pub(crate) const MASK: &str = "'[string]'";
 
 /// The one key of a connector whose value is never a secret.
 pub(crate) const CONNECTOR_CLASS: &str = "connector.class";
 
-/// Whether a property or variable of this name is likely to hold a secret.
 pub fn names_a_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     ["passw", "passphrase", "secret", "jaas", "user.info", "token", "credential", "keystore.key", "key.pem", "oauthbearer.config"]

@@ -12,8 +12,7 @@ pub fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
-/// The name as a statement needs it: in backquotes unless it is an upper-case word that is not
-/// reserved.
+/// Backquotes the name unless it is an unreserved upper-case word.
 pub fn quoted_if_needed(name: &str) -> String {
     if is_plain_identifier(name) { name.to_owned() } else { quoted(name) }
 }
@@ -30,7 +29,6 @@ pub enum Quoting {
 }
 
 impl Quoting {
-    /// The name, quoted by this rule.
     pub fn apply(self, name: &str) -> String {
         match self {
             Self::Always => quoted(name),

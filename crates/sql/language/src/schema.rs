@@ -15,17 +15,15 @@ pub const WINDOWEND: &str = "WINDOWEND";
 pub const PSEUDO_COLUMNS: [(&str, SqlType); 3] =
     [(ROWTIME, SqlType::BigInt), (ROWPARTITION, SqlType::Integer), (ROWOFFSET, SqlType::BigInt)];
 
-/// Whether the name is ROWTIME, ROWPARTITION or ROWOFFSET.
 pub fn is_pseudo_column(name: &str) -> bool {
     matches!(name, ROWTIME | ROWPARTITION | ROWOFFSET)
 }
 
-/// Whether the name is WINDOWSTART or WINDOWEND.
 pub fn is_window_bound(name: &str) -> bool {
     matches!(name, WINDOWSTART | WINDOWEND)
 }
 
-/// Whether no declared column may have this name.
+/// Whether the name is reserved for a system column.
 pub fn is_system_column(name: &str) -> bool {
     is_pseudo_column(name) || is_window_bound(name)
 }
@@ -84,17 +82,14 @@ impl LogicalSchema {
         Self { columns }
     }
 
-    /// The columns of the key, in order.
     pub fn key(&self) -> impl Iterator<Item = &Column> + Clone {
         self.columns.iter().filter(|column| column.namespace == Namespace::Key)
     }
 
-    /// The columns of the value, in order.
     pub fn value(&self) -> impl Iterator<Item = &Column> + Clone {
         self.columns.iter().filter(|column| column.namespace == Namespace::Value)
     }
 
-    /// The columns that come from headers, in order.
     pub fn headers(&self) -> impl Iterator<Item = &Column> + Clone {
         self.columns.iter().filter(|column| matches!(column.namespace, Namespace::Headers(_)))
     }

@@ -1,4 +1,4 @@
-//! Scripts: cutting them into statements, and filling in variables.
+//! Splits scripts into statements, and substitutes variables.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ pub struct Directive {
 }
 
 impl Piece<'_> {
-    /// The statement, with places and messages that count lines from the start of the script.
+    /// Parses the statement. Positions are relative to the whole script.
     pub fn parse(&self, types: &dyn TypeRegistry, grammar: Grammar) -> SqlResult<Statement> {
         parse_at(self.text, self.place, types, grammar)
     }
@@ -40,7 +40,7 @@ impl Piece<'_> {
     }
 }
 
-/// The statements of a script. A semicolon alone is none.
+/// Splits a script into its non-empty statements.
 pub fn split(script: &str) -> Vec<Piece<'_>> {
     let (mut pieces, mut directives, mut open) = (Vec::new(), Vec::new(), None::<Place>);
     let text_of = |place: Place| script.get(place.start as usize..place.end as usize).unwrap_or_default();
@@ -72,7 +72,7 @@ pub fn is_complete(text: &str) -> bool {
     tokens(text).filter(|token| !token.is_trivia()).last().is_some_and(|last| last.is(";"))
 }
 
-/// The variables of a session. Their names match in any case.
+/// A session's variables. Names are case-insensitive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Variables(BTreeMap<String, (String, String)>);
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::error::{SqlError, SqlResult};
 use crate::name::{Name, Quoting};
 
-/// The most digits of a DECIMAL. ksqlDB has no limit, and spends memory and time by this number.
+/// The maximum DECIMAL precision. It bounds memory and time; ksqlDB has no limit.
 pub const MAX_PRECISION: u32 = 10_000;
 
 /// A type. Every value may be NULL; the NULL literal has no type, which callers write as `None`.
@@ -26,12 +26,10 @@ pub enum SqlType {
     Time,
     Timestamp,
     Array(Arc<SqlType>),
-    /// The types of the keys and of the values.
     Map(Arc<SqlType>, Arc<SqlType>),
     Struct(Arc<[Field]>),
 }
 
-/// A field of a STRUCT.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Field {
     pub name: Name,
@@ -81,7 +79,7 @@ impl SqlType {
         Ok(Self::Struct(fields))
     }
 
-    /// The type without parameters that has this name, in any case.
+    /// Looks up a parameterless type by name, ignoring case.
     pub fn primitive(name: &str) -> Option<Self> {
         Some(match name.to_ascii_uppercase().as_str() {
             "BOOLEAN" => Self::Boolean,

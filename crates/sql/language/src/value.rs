@@ -75,7 +75,7 @@ impl Value {
     }
 }
 
-/// The bits of a double, with all NaNs made one.
+/// The bits of a double, with NaN canonicalized.
 fn bits(value: f64) -> u64 {
     if value.is_nan() { f64::NAN.to_bits() } else { value.to_bits() }
 }

@@ -1,4 +1,4 @@
-//! The answer to a query, and the media types in which it goes out.
+//! Streams a query's response in each supported media type.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use crate::json::{fields, write_list, write_row, write_string};
 use crate::refusal::{BAD_STATEMENT, Refusal, Result, SERVER_ERROR, response};
 
-/// A piece of a body takes no further row once it has this size.
+/// The size at which a chunk of the response body is sent.
 const PIECE_BYTES: usize = 32 << 10;
 
 pub(crate) const LIMIT_REACHED: &str = "Limit Reached";
@@ -29,20 +29,19 @@ pub(crate) const COMPLETED: &str = "Query Completed";
 pub(crate) enum Event {
     Row(Row),
     Tombstone(Row),
-    /// Of PRINT.
+    /// A line of PRINT output.
     Line(String),
-    /// One of these three, which counts among the large rows until the client has it.
+    /// A row, tombstone or line that is charged to the large-row budget until it is sent.
     Large(Box<Event>, Claim),
-    /// The last event of a query that went well, with its final message.
+    /// The query succeeded, with an optional final message.
     End(Option<&'static str>),
-    /// The last event of one that did not.
     Failed(Refusal),
 }
 
-/// What a large row holds until its client has it.
+/// The memory reservation that a large row holds until it is sent.
 pub(crate) struct Claim {
     pub(crate) _charge: (Charge, Share),
-    /// The next large row of the query waits for it.
+    /// Limits the query to one large row in flight.
     pub(crate) _turn: OwnedSemaphorePermit,
 }
 
@@ -77,7 +76,7 @@ const OBJECTS: &str = "application/vnd.ksql.v1+json";
 const PROTOBUF: &str = "application/vnd.ksql.v1+protobuf";
 
 impl Media {
-    /// The first that the client accepts. `/query` has the older defaults.
+    /// Negotiates the media type from `Accept`. `/query` has the older defaults.
     pub(crate) fn accepted(headers: &HeaderMap, is_older_route: bool) -> Media {
         let (for_json, usual) = if is_older_route { (Media::Objects, Media::Objects) } else { (Media::Array, Media::Delimited) };
         let mut listed = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split([',', ';']));
@@ -101,7 +100,7 @@ impl Media {
     }
 }
 
-/// Bytes that count among the large rows for as long as they live.
+/// Bytes that are charged to the large-row budget until they are dropped.
 struct Charged(Vec<u8>, Option<Claim>);
 
 impl AsRef<[u8]> for Charged {
@@ -116,17 +115,15 @@ impl From<Charged> for Bytes {
     }
 }
 
-/// Turns events into the bytes of a body.
 struct Writer {
     media: Media,
     schema: Option<Arc<LogicalSchema>>,
     protobuf: Option<Serde>,
-    /// Whether the last element has its separator. Clients that read by lines need it with the
-    /// element, not with the next one.
+    /// Whether the last element's separator is written. Line-based clients need it at once.
     is_separated: bool,
     is_ended: bool,
     out: Vec<u8>,
-    /// Of the large row in `out`, which ends a piece.
+    /// The reservation for the large row in `out`, which ends a chunk.
     charge: Option<Claim>,
 }
 
@@ -225,7 +222,7 @@ fn write_object(out: &mut Vec<u8>, row: &Row, columns: &[Column], is_tombstone: 
     out.extend(if is_tombstone { &br#","tombstone":true}}"#[..] } else { b"}}" });
 }
 
-/// A query that ends without a last event has died, and its rows must not look complete.
+/// The error for a query that died without a final event, so that it does not look complete.
 fn cut_off() -> Event {
     Event::Failed(Refusal::new(SERVER_ERROR, "The query ended unexpectedly."))
 }
@@ -307,8 +304,7 @@ fn message_text(event: &Event, columns: &[Column]) -> Vec<u8> {
     out
 }
 
-/// Ends a WebSocket with an error. The last frame has room for only the start of it, so a message
-/// goes first.
+/// Closes a WebSocket with an error. The close frame truncates it, so a message is sent first.
 pub(crate) async fn fail(socket: &mpsc::Sender<Message>, refusal: Refusal) {
     let _ = socket.send(Message::Text(json!({ "error": refusal.message }).to_string().into())).await;
     let _ = socket.send(Message::Close(if refusal.code < SERVER_ERROR { 1003 } else { 1011 }, refusal.message)).await;

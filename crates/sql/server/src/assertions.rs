@@ -13,7 +13,7 @@ use crate::refusal::{ASSERTION_FAILED, BAD_STATEMENT, Refusal, Result, SERVER_ER
 
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 
-/// Asks until `objection` has none, or the time is up.
+/// Polls until `objection` returns `None`, or the timeout expires.
 async fn insist<F: Future<Output = Result<Option<String>>>>(node: &Node, wait: Option<Interval>, objection: impl Fn() -> F) -> Result<()> {
     let wait = wait.map_or(node.config.assert_timeout, |wait| Duration::from_millis(wait.millis().unsigned_abs()));
     if wait > LONGEST_WAIT {

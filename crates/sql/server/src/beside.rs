@@ -1,4 +1,4 @@
-//! The server of `ottla serve --with sql`, and what it takes from its node and its siblings.
+//! Runs the SQL server co-located with a broker: `ottla serve --with sql`.
 
 use ottla_service::companion::{Companion, Ready, Running, Surroundings};
 use ottla_service::endpoint::Pending;
@@ -40,7 +40,7 @@ fn properties(surroundings: &Surroundings, given: Properties) -> anyhow::Result<
     if let Some(security) = surroundings.security.clone() {
         let trust: Properties = security.client.clone().into_iter().filter(|(key, _)| key.starts_with("ssl.truststore.")).collect();
         all.extend(prefixed(STREAMS, security.client).into_iter().chain(prefixed("listener.name.https.", security.tls)));
-        // Passwords of the cluster go only to the siblings, and not to servers that the user names.
+        // Send cluster passwords only to co-located services, never to user-configured URLs.
         if !given.contains_key(&registry_url) {
             all.extend(prefixed(REGISTRY, trust.clone()));
             all.insert(format!("{REGISTRY}basic.auth.credentials.source"), "USER_INFO".to_owned());

@@ -1,4 +1,4 @@
-//! What the queries of a server may take, and the keys that say so.
+//! Resource limits for a server's queries, and their config keys.
 
 use std::num::NonZero;
 use std::sync::Arc;
@@ -16,37 +16,35 @@ pub(crate) const QUERY_BYTES: &str = "ksql.query.memory.max.bytes";
 const PULL_TIMEOUT: &str = "ksql.query.pull.timeout.ms";
 const OPEN_FILES: &str = "ksql.max.open.files";
 
-/// The default of the largest row. With little memory it is a 64th of that.
+/// The default maximum row size, capped at 1/64 of the machine's memory.
 const USUAL_ROW_BYTES: usize = 64 << 20;
-/// The other defaults have room for so many of the largest rows.
+/// The other default limits allow this many rows of the maximum size.
 const ROWS: usize = 4;
-/// So many costly queries may compute at once, if there are fewer processors.
+/// The minimum concurrency of expensive queries, even with fewer CPUs.
 const LEAST_TURNS: usize = 8;
 
 pub(crate) struct Budgets {
-    /// For the rows of push and pull queries.
     pub(crate) of_clients: Arc<Budget>,
-    /// For those of persistent queries.
     pub(crate) of_stored: Arc<Budget>,
     pub(crate) query_bytes: usize,
     pub(crate) pull_timeout: Duration,
-    /// A function makes its value before the row's meter sees it. These two bound how many do so at
-    /// once: in pull queries, and in the other queries that have left the threads of the pool.
+    /// Functions allocate before they are metered, so these limit how many run concurrently: in
+    /// pull queries, and in other queries that have left the thread pool.
     pub(crate) pull_turns: Semaphore,
     pub(crate) aside_turns: Semaphore,
     open_files: u32,
     free_files: Arc<Semaphore>,
-    /// Each client's part of the open files, and of the large rows that wait for their readers.
+    /// Per-client quotas for open files and for unsent large rows.
     client_files: Arc<Shares>,
     waiting_rows: Arc<Shares>,
 }
 
-/// What one query keeps open on this server, at most.
+/// An upper bound on the file descriptors that one query needs.
 pub(crate) struct Demand {
-    /// Each has a connection to each broker.
+    /// The number of Kafka clients, each with a connection to every broker.
     pub(crate) clients: usize,
     pub(crate) brokers: usize,
-    /// Each may have a file.
+    /// Each may open one state file.
     pub(crate) stateful_tasks: usize,
 }
 
@@ -57,7 +55,7 @@ impl Demand {
     }
 }
 
-/// The part of the open files that one query has. Dropping it gives them back.
+/// A query's reservation of open files, released on drop.
 #[derive(Default)]
 pub(crate) struct Files(Vec<OwnedSemaphorePermit>, Option<Share>);
 
@@ -84,7 +82,7 @@ impl Budgets {
         })
     }
 
-    /// Adds to `files` what they lack for the demand.
+    /// Grows the reservation `files` to cover `demand`.
     pub(crate) fn take_files(&self, files: &mut Files, demand: &Demand) -> Result<(), Refusal> {
         let more = demand.files().saturating_sub(files.0.iter().map(OwnedSemaphorePermit::num_permits).sum());
         if more == 0 {
@@ -99,7 +97,7 @@ impl Budgets {
         Ok(())
     }
 
-    /// Returns the files for a query that ends with its client.
+    /// Reserves open files for a transient query, within its client's quota.
     pub(crate) fn files_of_client(&self, client: &Holder, demand: &Demand) -> Result<Files, Refusal> {
         let mut files = Files::default();
         self.take_files(&mut files, demand)?;
@@ -110,7 +108,7 @@ impl Budgets {
         Ok(files)
     }
 
-    /// Counts a large row for as long as it waits for its client.
+    /// Reserves memory for a large row until its client reads it.
     pub(crate) fn waiting_row(&self, client: &Holder, bytes: usize) -> Result<(Charge, Share), Refusal> {
         let charge = self.of_clients.charge(bytes).map_err(|over| self.refusal(&over))?;
         let share = self.waiting_rows.take(client, bytes).ok_or_else(|| {

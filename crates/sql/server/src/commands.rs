@@ -25,13 +25,12 @@ use crate::kafka::Kafka;
 use crate::ledger::{Action, Entry, FORMAT, Fate, Ledger};
 use crate::refusal::{BAD_STATEMENT, BEHIND, Refusal, Result, SERVER_ERROR};
 
-/// How long a fetch waits for new records.
 const POLL: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Default)]
 pub(crate) struct Progress {
-    /// Of the next record.
+    /// The next offset to read.
     pub(crate) offset: i64,
     /// Why the last fetch has failed.
     pub(crate) trouble: Option<String>,
@@ -45,7 +44,7 @@ pub(crate) struct Commands {
     timeout: Duration,
     ledger: Mutex<Ledger>,
     pub(crate) progress: watch::Sender<Progress>,
-    /// Makes this server's writers take turns, so that only other servers can make one lose.
+    /// Serializes this server's writes, so that conflicts arise only with other servers.
     pub(crate) writing: tokio::sync::Mutex<()>,
 }
 
@@ -54,8 +53,8 @@ impl Commands {
     pub(crate) async fn load(kafka: &Kafka, config: &Config, engine: Engine) -> anyhow::Result<(Commands, ReadPosition)> {
         let name = config.command_topic();
         let cannot_open = || format!("cannot open the command topic {name}");
-        // This look comes first: a query exists only after its statement, so another server that
-        // starts now cannot mislead it.
+        // Check before reading the topic: a query that another server starts now has its statement
+        // there.
         let leftover = leftover(kafka, config).await.with_context(cannot_open)?;
         let was_deleted = |leftover| {
             let prefix = config.query_prefix();
@@ -100,7 +99,7 @@ impl Commands {
             );
         }
         if commands.ledger().is_terminated {
-            bail!("this service was terminated; to begin anew, delete the topic {name}");
+            bail!("this service was terminated; to start over, delete the topic {name}");
         }
         if let Some(leftover) = leftover.filter(|_| position.offset() == 0) {
             return Err(was_deleted(leftover));
@@ -133,15 +132,14 @@ impl Commands {
         self.topic.read(position, wait, &mut take).await?;
         if let count @ 1.. = self.ledger().strays - strays {
             warn!(
-                "Passed over {count} records of the command topic {} that are no statements; only servers should write to it",
+                "Skipped {count} records of the command topic {} that are not statements; only servers should write to it",
                 self.name()
             );
         }
         taken.map_err(ReadError::Broken)
     }
 
-    /// Takes new records as they come, and calls `changed` before a writer hears of them. Returns
-    /// if the topic is of no more use.
+    /// Tails the topic until it is unusable. Calls `changed` before waking waiting writers.
     pub(crate) async fn follow(&self, mut position: ReadPosition, changed: impl Fn(&Ledger)) {
         let (name, mut failures) = (self.name(), 0_u32);
         loop {
@@ -160,7 +158,7 @@ impl Commands {
                 Err(broken) => (Some(format!("The command topic {name} {broken}")), true),
             };
             match &trouble {
-                Some(trouble) if is_broken => error!("{trouble}. Queries go on, but this server takes no more changes"),
+                Some(trouble) if is_broken => error!("{trouble}. Queries keep running, but this server accepts no more changes"),
                 // The first failure is often only a change of the partition's leader.
                 Some(trouble) if failures == 2 && !self.ledger().is_terminated => warn!("{trouble}"),
                 None if failures > 2 => info!("Reading the command topic {name} again"),
@@ -191,7 +189,7 @@ impl Commands {
         }
     }
 
-    /// Waits until this server knows all that any server had written when it was called.
+    /// Waits until this server has read to the topic's current end.
     pub(crate) async fn catch_up(&self) -> Result<()> {
         let mut attempts = self.producer.cluster().attempts("reading");
         loop {
@@ -209,9 +207,9 @@ impl Commands {
         }
     }
 
-    /// Writes an entry that was planned when `follows` entries counted.
+    /// Appends an entry that was planned after `follows` accepted entries.
     ///
-    /// After the error [`BEHIND`] the entry may still count; after any other it does not.
+    /// After the error [`BEHIND`] the entry may still take effect; after any other it does not.
     pub(crate) async fn write(&self, key: &str, follows: u64, action: Action) -> Result<Fate> {
         let token = Uuid::random(&mut Random::from_entropy()).to_string();
         let value = serde_json::to_vec(&Entry { ottla: FORMAT, follows, token: token.clone(), action });
@@ -239,7 +237,7 @@ impl Commands {
 }
 
 fn degraded(trouble: &str) -> Refusal {
-    Refusal::new(SERVER_ERROR, format!("{trouble}. The server is DEGRADED: its queries go on, but it takes no changes."))
+    Refusal::new(SERVER_ERROR, format!("{trouble}. The server is DEGRADED: its queries keep running, but it accepts no changes."))
 }
 
 /// A group or an internal topic of this service's queries, if there is one.
@@ -275,7 +273,7 @@ async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
     }
 }
 
-/// Refuses a topic that somebody else has made, and that would lose statements.
+/// Rejects an existing command topic whose config would lose statements.
 async fn check_retention(kafka: &Kafka, name: &str) -> anyhow::Result<()> {
     let resources = [ottla_client::admin::ConfigResource::topic(name)];
     let entries: Vec<_> = kafka.admin.describe_configs(&resources, None, false, false).await.into_values().flatten().flatten().collect();

@@ -1,4 +1,4 @@
-//! The properties of a server, under ksqlDB's keys. Each does what it says, or is refused by name.
+//! The server config, with ksqlDB's keys. Unsupported keys are rejected by name.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use ottla_wire::common::{config_providers, inert, properties, suggest, topic_nam
 use crate::budgets::Budgets;
 
 pub const DEFAULT_PORT: u16 = 8088;
-/// How the variables begin that set properties in a container.
+/// The prefix of the environment variables that set properties.
 pub const VARIABLES: &str = "KSQL_";
 /// The variable in which ksqlDB's scripts take the options for Java.
 pub const JAVA_OPTIONS: &str = "KSQL_OPTS";
@@ -40,8 +40,7 @@ pub(crate) const CONNECT_USER: &str = "ksql.connect.basic.auth.user.info";
 pub(crate) const PUSH_LIMIT: &str = "ksql.max.concurrent.push.queries";
 pub(crate) const PULL_LIMIT: &str = "ksql.query.pull.max.concurrent.requests";
 
-/// Keys of common files for parts of ksqlDB that this server has always, or has no use for. They
-/// only earn a warning.
+/// Common ksqlDB keys that have no effect here. They only cause a warning.
 const WITHOUT_EFFECT: [&str; 12] = [
     "confluent.support.metrics.enable",
     "heap.opts",
@@ -57,13 +56,12 @@ const WITHOUT_EFFECT: [&str; 12] = [
     "opts",
 ];
 
-/// What the server obeys while it runs.
 pub(crate) struct Config {
     pub(crate) service_id: String,
-    /// As they were given, for `SHOW PROPERTIES`.
+    /// The properties as given, for `SHOW PROPERTIES`.
     pub(crate) given: Properties,
     pub(crate) engine: Properties,
-    /// Of Streams and its clients, without prefix.
+    /// The properties of Streams and its clients, without their prefix.
     pub(crate) streams: Properties,
     pub(crate) registry: Properties,
     pub(crate) connect: Option<Connect>,
@@ -89,9 +87,9 @@ pub(crate) struct Config {
 pub(crate) struct Connect {
     /// Without a slash at the end.
     pub(crate) url: String,
-    /// The login that the operator has given the server.
+    /// The server's configured credentials for Connect.
     pub(crate) authorization: Option<HeaderValue>,
-    /// Whether a caller's own login goes there otherwise, as in ksqlDB.
+    /// Whether the caller's credentials are forwarded otherwise, as in ksqlDB.
     pub(crate) gets_logins: bool,
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) timeout: Duration,
@@ -107,7 +105,6 @@ pub(crate) struct ProcessingLogConfig {
     pub(crate) includes_rows: bool,
 }
 
-/// What only the start needs.
 pub(crate) struct Ports {
     pub(crate) listeners: Vec<Endpoint>,
     pub(crate) options: Options,
@@ -115,16 +112,16 @@ pub(crate) struct Ports {
     pub(crate) host_name: Option<String>,
 }
 
-/// What `--secure` gives a server beside a broker.
+/// The security settings that a co-located server inherits under `--secure`.
 #[derive(Default)]
 pub(crate) struct Lent {
-    /// They may log in if the properties name no others.
+    /// The users who may log in, unless the properties configure others.
     pub(crate) users: Option<Users>,
-    /// The topics of the siblings, which the server's login reaches and its users must not.
+    /// Topics of co-located services, which the server may access but its users must not.
     pub(crate) kept_topics: Vec<String>,
     /// Whether the login for the registry is the administrator's.
     pub(crate) has_registry_login: bool,
-    /// Whether Connect is a sibling, and so may get the passwords of the cluster's users.
+    /// Whether Connect is co-located, and so may receive the passwords of cluster users.
     pub(crate) has_own_connect: bool,
 }
 
@@ -193,7 +190,7 @@ impl Config {
         format!("_confluent-ksql-{}_command_topic", self.service_id)
     }
 
-    /// How the groups and internal topics of this service's persistent queries begin.
+    /// The name prefix of the groups and internal topics of persistent queries.
     pub(crate) fn query_prefix(&self) -> String {
         let kind = self.engine.get("ksql.persistent.prefix").map_or("query_", |prefix| prefix.trim());
         format!("_confluent-ksql-{}{kind}", self.service_id)

@@ -1,4 +1,4 @@
-//! Holds the application of one query to its budgets, and keeps Connect's secrets from it.
+//! Enforces a query's resource limits, and hides Connect's secrets from it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -18,11 +18,11 @@ const SHORT_STATEMENT: usize = 4_096;
 
 pub(crate) struct Confinement {
     config: Arc<Config>,
-    /// `None` for a query that ends with its client, and so with the server.
+    /// `None` for a transient query.
     job: Option<Job>,
     first_offsets: OnceLock<Ends>,
     origin: OnceLock<Option<Uuid>>,
-    /// That of the topic of a table that the query writes.
+    /// The cleanup policy of the sink topic, if the sink is a table.
     table_policy: OnceLock<&'static str>,
     may_be_costly: bool,
     has_given_up: AtomicBool,
@@ -48,13 +48,12 @@ impl Confinement {
         self.first_offsets.get_or_init(|| ends);
     }
 
-    /// The ids of queries begin again with each command topic, so its id tells namesakes apart.
+    /// Records the command topic's id, because query ids are unique only within one.
     pub(crate) fn belong_to(&self, command_topic: Option<Uuid>) {
         self.origin.get_or_init(|| command_topic);
     }
 
-    /// Keeps the brokers from creating a table's deleted topic again. Without compaction it would
-    /// lose each row that stays the same for longer than their retention.
+    /// Prevents auto-creation of a table's deleted topic, which without compaction would lose rows.
     pub(crate) fn guard_sink(&self, sink: Option<&Source>) {
         if let Some(table) = sink.filter(|sink| sink.kind == SourceKind::Table) {
             self.table_policy.get_or_init(|| table.cleanup_policy());
@@ -66,7 +65,7 @@ impl Confinement {
         self.leaves_repeats.load(Ordering::Relaxed)
     }
 
-    /// Makes the query end also in the middle of the rows that one record turns into.
+    /// Cancels the query, even partway through the output of one record.
     pub(crate) fn give_up(&self) {
         self.has_given_up.store(true, Ordering::Relaxed);
     }
@@ -79,7 +78,7 @@ impl Host for Confinement {
             None => work(),
         };
         let is_slow = self.may_be_costly || self.job.as_ref().is_some_and(Job::is_slow);
-        // The other queries keep all threads of the pool.
+        // Move slow work off the pool, so that other queries keep all its threads.
         match is_slow.then(|| self.config.budgets.aside_turns.try_acquire()) {
             Some(Ok(_turn)) => aside(counted),
             _ => counted(),

@@ -17,7 +17,7 @@ const JDBC_SOURCE: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
 
 pub(crate) struct Connectors(Option<(Connect, HttpClient)>);
 
-/// Connect, as one caller reaches it.
+/// A Connect REST client for one caller.
 pub(crate) struct Calls<'a> {
     connect: &'a Option<(Connect, HttpClient)>,
     caller: &'a Caller,
@@ -72,7 +72,7 @@ impl Calls<'_> {
         let Some((connect, client)) = self.connect else {
             return Err(Refusal::new(
                 BAD_STATEMENT,
-                format!("{doing}: this server knows no Connect. Add `--with connect`, or set {CONNECT_URL}."),
+                format!("{doing}: no Connect cluster is configured. Add `--with connect`, or set {CONNECT_URL}."),
             ));
         };
         let failed =
@@ -96,7 +96,7 @@ impl Calls<'_> {
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if connect.authorization.is_none() => Err(Refusal::new(
                 FORBIDDEN,
-                format!("{doing}: Connect does not admit your login. Ask for one there, or let the operator set {CONNECT_USER}."),
+                format!("{doing}: Connect rejected your credentials. Request an account there, or ask the operator to set {CONNECT_USER}."),
             )),
             status => Err(failed(&format!("it answers {status}: {}", body["message"].as_str().unwrap_or("this is not Connect's JSON")))),
         }
@@ -108,7 +108,7 @@ impl Calls<'_> {
 
     pub(crate) async fn create(&self, kind: ConnectorKind, name: &str, config: &Properties, if_not_exists: bool) -> Result<Value> {
         const DOING: &str = "Failed to create connector";
-        // The list needs no right beyond those for creating one, unlike the connector's own page.
+        // Listing needs no more permissions than creating, unlike reading one connector.
         if self.get("/connectors", DOING).await?.as_array().is_some_and(|names| names.iter().any(|known| known == name)) {
             let message = format!("Connector {name} already exists");
             return if if_not_exists { Ok(warning(message)) } else { Err(Refusal::of_status(StatusCode::CONFLICT, message)) };
@@ -127,7 +127,7 @@ impl Calls<'_> {
         let created = self.call(Method::POST, "/connectors", Some(json!({ "name": name, "config": config })), DOING).await?;
         let mut info = created.ok_or_else(|| Refusal::new(SERVER_ERROR, format!("{DOING}: Connect answers 404.")))?;
         let config = info.get_mut("config").and_then(Value::as_object_mut).into_iter().flatten();
-        // As in the statement's text, because any key of a plug-in may hold a secret.
+        // Mask the values, because any config key may hold a secret.
         config.filter(|(key, _)| !matches!(key.as_str(), "connector.class" | "name")).for_each(|(_, value)| *value = "[hidden]".into());
         Ok(json!({ "@type": "connector_info", "info": info }))
     }

@@ -1,4 +1,4 @@
-//! What SHOW, DESCRIBE and EXPLAIN answer. Each function returns an entity without `statementText`.
+//! Responses to SHOW, DESCRIBE and EXPLAIN, as ksqlDB entities without `statementText`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::transients::Transient;
 use crate::windows;
 
 fn failed(error: impl std::fmt::Display) -> Refusal {
-    Refusal::new(SERVER_ERROR, format!("Failed to ask the brokers: {error}"))
+    Refusal::new(SERVER_ERROR, format!("A request to the brokers failed: {error}"))
 }
 
 fn refuse<T>(name: &Identifier, message: String) -> Result<T> {
@@ -213,7 +213,7 @@ async fn source(node: &Node, caller: &Caller, engine: &Engine, source: &Source, 
         }
     }
     let is_seen = |name: &str| engine.source(name).is_none_or(|other| sees_topic(caller, &other.topic));
-    // The text of a query names its sources. That of one which has ended may name any.
+    // A statement reveals its sources, and those of a terminated query are no longer known.
     let shows_statement = !source.is_derived || caller.may_do_all() || writers.iter().any(|query| query.statement == source.statement);
     let summaries = |queries: &[&Arc<PersistentQuery>]| queries.iter().map(|query| running_query(node, query)).collect::<Value>();
     json!({

@@ -1,8 +1,7 @@
 //! Where a persistent query with `auto.offset.reset=latest` begins.
 //!
-//! The ends of its sources are stored with the statement, and the application starts at `earliest`
-//! wherever they and its offsets say nothing. A query without stored ends leaves `latest` to Streams,
-//! which applies it at the first start.
+//! The sources' end offsets are stored with the statement. Partitions with neither a stored nor a
+//! committed offset start at `earliest`. Without stored offsets, Streams applies `latest` itself.
 //!
 //! The ends are not committed before the group has a member, because such offsets can keep a
 //! coordinator of Kafka 4.2.0 from loading (KAFKA-20254).
@@ -15,15 +14,14 @@ use ottla_sql::PersistentQuery;
 
 use crate::kafka::{Kafka, partitions_of};
 
-/// The end of each partition, by the id of its topic.
+/// End offsets by topic id and partition.
 pub(crate) type Ends = BTreeMap<String, Vec<i64>>;
 
-/// Returns where the sources end now that the query does not read from their beginning.
+/// Fetches the end offsets of the sources that the query does not read from the beginning.
 pub(crate) async fn current(kafka: &Kafka, query: &PersistentQuery, is_exactly_once: bool) -> Result<Ends, ClientError> {
     ends_of(kafka, &latest_topics(query), isolation(query, is_exactly_once)).await
 }
 
-/// Returns the ends that were stored with the statement.
 pub(crate) fn stored(query: &PersistentQuery) -> Option<&Ends> {
     query.start.as_ref()?.ends.as_ref()
 }
@@ -32,7 +30,7 @@ fn latest_topics(query: &PersistentQuery) -> Vec<String> {
     query.sources.iter().map(|source| source.topic.clone()).filter(|topic| !query.from_beginning(topic)).collect()
 }
 
-/// For a reader of committed records, those of an open transaction are still to come.
+/// The isolation level for end offsets: under `read_committed`, open transactions count as new.
 fn isolation(query: &PersistentQuery, is_exactly_once: bool) -> IsolationLevel {
     let sets_committed = |(name, level): (&String, &String)| name.ends_with("isolation.level") && level == "read_committed";
     let reads_committed = is_exactly_once || query.streams_properties().iter().any(sets_committed);

@@ -1,6 +1,5 @@
-//! The rows that other servers send for a pull query. Short answers are read whole before the first
-//! row goes out, so that a failure is still a status. The rest of a long one is passed on as it
-//! comes.
+//! Reads pull query rows from other servers. Short responses are buffered whole, so that a failure
+//! can still set the HTTP status. Long ones are streamed.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -20,22 +19,20 @@ use crate::json::read_row;
 use crate::plans::Pull;
 use crate::refusal::{Refusal, Result, SERVER_ERROR, unavailable};
 
-/// Reading so many bytes of rows does not hold up other requests.
+/// Up to this size, parsing rows does not delay other requests.
 const QUICK_BYTES: usize = 64 << 10;
-/// So much of each answer is read before the first row goes out.
+/// The bytes of each response that are buffered before the first row is sent.
 const FIRST_BYTES: usize = 1 << 20;
-/// The longest line that a server takes from another.
 const MAX_LINE_BYTES: usize = 64 << 20;
 
-/// The answer of one server: a line with the columns, and then a line for each row. An error can
-/// stand in the place of any.
+/// Another server's response: a header line, then a line per row. Any line may be an error.
 pub(crate) struct Peer {
     /// The server and its partitions, as errors name them.
     name: String,
     pull: Arc<Pull>,
-    /// `None` after its end.
+    /// `None` once it is fully read.
     body: Option<Incoming>,
-    /// How long the server may stay silent.
+    /// The read timeout.
     patience: Duration,
     received: Vec<u8>,
     /// How many of the received bytes are whole lines.
@@ -100,7 +97,7 @@ impl Peer {
     }
 }
 
-/// What a line says that is not the expected one.
+/// Extracts an error message from an unexpected line.
 fn complaint(line: &[u8]) -> String {
     let error: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
     let message = error["message"].as_str().unwrap_or("its answer does not have the columns of this query");
@@ -112,7 +109,7 @@ fn complaint(line: &[u8]) -> String {
 #[derive(Default)]
 pub(crate) struct Forwarded {
     rows: VecDeque<Row>,
-    /// The servers that have more take turns, so that none waits long for its reader.
+    /// Unfinished responses, read round-robin so that no server stalls for long.
     unfinished: VecDeque<Peer>,
 }
 
@@ -125,7 +122,6 @@ impl Forwarded {
         }
     }
 
-    /// Whether all rows have arrived.
     pub(crate) fn is_complete(&self) -> bool {
         self.unfinished.is_empty()
     }

@@ -1,5 +1,4 @@
-//! Decides whether a new persistent query runs exactly once: it does if its properties, the cluster
-//! and the server's login allow transactions.
+//! Enables exactly-once for a new query if its config, the cluster and the ACLs allow it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,23 +15,22 @@ const REPLICAS: &str = "transaction.state.log.replication.factor";
 const MIN_IN_SYNC: &str = "transaction.state.log.min.isr";
 /// The first transaction of a cluster waits for the brokers to create their log.
 const FIRST_WAIT: Duration = Duration::from_secs(10);
-/// After they have let that time pass, a script does not wait as long for each of its queries.
+/// A shorter timeout after the first has expired, so that scripts are not slowed per query.
 const LATER_WAIT: Duration = Duration::from_secs(1);
 
-/// What a server remembers of the cluster's transactions.
+/// Chooses processing guarantees, and remembers whether a transaction probe timed out.
 #[derive(Default)]
 pub(crate) struct Guarantees {
     has_timed_out: AtomicBool,
 }
 
-/// The answer to a statement: whether its query runs exactly once, and what to tell its author.
 pub(crate) struct Decision {
     pub(crate) is_exactly_once: bool,
     pub(crate) warning: Option<String>,
 }
 
 impl Guarantees {
-    /// A query that takes the place of another keeps that one's guarantee.
+    /// A replacement query keeps the guarantee of the one that it replaces.
     pub(crate) async fn decide(&self, kafka: &Kafka, query: &PersistentQuery, replaced: Option<&PersistentQuery>) -> Decision {
         if query.has_own_guarantee {
             return Decision { is_exactly_once: query.is_exactly_once(), warning: None };
@@ -45,7 +43,7 @@ impl Guarantees {
         Decision { is_exactly_once: obstacle.is_none(), warning: obstacle.map(|obstacle| warning(&query.id, &obstacle)) }
     }
 
-    /// Asks the brokers for a transactional id that begins as those of the query will.
+    /// Probes with the query's transactional id prefix. Returns why transactions fail, if so.
     async fn obstacle_in_cluster(&self, kafka: &Kafka, query: &PersistentQuery) -> Option<String> {
         if let Some(shortage) = shortage_of_replicas(kafka).await {
             return Some(shortage);
@@ -74,7 +72,7 @@ pub(crate) fn warning(id: &str, obstacle: &str) -> String {
     )
 }
 
-/// Says which of a query's properties Streams would refuse beside exactly once.
+/// Returns the property conflict that rules out exactly-once, if any.
 fn conflict(properties: &Properties) -> Option<String> {
     let value = |prefixes: &[&str], name: &str| {
         prefixes.iter().find_map(|prefix| properties.get(&format!("{prefix}{name}"))).map(|value| value.trim().to_ascii_lowercase())
@@ -96,8 +94,7 @@ fn conflict(properties: &Properties) -> Option<String> {
     idempotent.err().map(|error| format!("its producer cannot be idempotent: {error}"))
 }
 
-/// Says why the brokers cannot create their transaction log, if their configs show it. They
-/// would only keep answering that no coordinator is available yet.
+/// Detects too few brokers for the transaction log, which they report only as "no coordinator".
 async fn shortage_of_replicas(kafka: &Kafka) -> Option<String> {
     let broker = *kafka.cluster().metadata().brokers.keys().next()?;
     let resources = [ConfigResource::new(ConfigResourceType::Broker, broker.to_string())];

@@ -31,19 +31,19 @@ pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Confi
     }
     if let Some((id, group)) = renumbered(&rehearsed, groups) {
         bail!(
-            "{file}: the query {id} has changed its place in the file, and would lose its offsets and state; \
-             restore the order, or delete the group {group} to start it anew"
+            "{file}: the query {id} has changed its place in the file, and would lose its offsets and state; restore the order, or \
+             delete the group {group} to reset it"
         );
     }
-    // The id of an INSERT INTO is only a number, so after a move it finds the group of another.
+    // An INSERT INTO's id is just a number, so reordering would give it another query's group.
     for query in rehearsed.queries().filter(|query| query.id.starts_with("INSERTQUERY_") && groups.contains(&query.application_id)) {
         let (id, group) = (&query.id, &query.application_id);
         let inputs = kafka.inputs_of(group).with_context(|| format!("cannot describe the group {group}"))?;
         let own: BTreeSet<String> = query.sources.iter().map(|source| source.topic.clone()).collect_set();
         if !inputs.is_empty() && inputs != own {
             bail!(
-                "{file}: the query {id} stands in the place of one that read {}, and would lose its offsets and state; \
-                 restore the order, or delete the group {group} to start it anew",
+                "{file}: the query {id} stands in the place of one that read {}, and would lose its offsets and state; restore the \
+                 order, or delete the group {group} to reset it",
                 Vec::from_iter(inputs).join(", ")
             );
         }
@@ -74,7 +74,8 @@ fn run(pieces: &[Piece<'_>], engine: &mut Engine, config: &Config, step: Step<'_
                 Statement::CreateSource(_) | Statement::CreateAsSelect(_) | Statement::InsertInto(_) | Statement::CreateType { .. } => {
                     Ok(step(engine, &statement, &text, &session.properties).map(drop)?)
                 }
-                // Each start runs the file again, so it must not hold what deletes or writes.
+                // The file runs at every start, so statements that delete or insert values are not
+                // allowed.
                 _ => Err(Refusal::new(
                     BAD_STATEMENT,
                     "a queries file may hold only CREATE STREAM, TABLE and TYPE, INSERT INTO ... SELECT, SET and DEFINE",

@@ -1,5 +1,4 @@
-//! What a server tells about itself and the others: `/info`, `/healthcheck`, `/clusterStatus`,
-//! `/status` and the metrics.
+//! The routes `/info`, `/healthcheck`, `/clusterStatus` and `/status`, and the metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use crate::lag::lag;
 use crate::node::Node;
 use crate::refusal::{NOT_FOUND, Refusal, Result};
 
-/// The release of ksqlDB whose language and routes the server has. Clients compare it with their own.
+/// The ksqlDB version that the server is compatible with. Clients check it.
 const KSQLDB_VERSION: &str = "8.5.0";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 

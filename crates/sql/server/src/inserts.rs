@@ -40,7 +40,7 @@ pub(crate) async fn insert_values(node: &Arc<Node>, insert: InsertValues, sessio
     Ok(())
 }
 
-/// The producer would wait for the topic until its time is up.
+/// Fails fast for a missing topic, for which the producer would wait until it times out.
 async fn check_topic(node: &Node, topic: &str) -> Result<()> {
     match node.kafka.describe(topic).await.map_err(|error| Refusal::new(SERVER_ERROR, error))? {
         Some(_) => Ok(()),
@@ -84,7 +84,7 @@ struct Lines {
 }
 
 impl Lines {
-    /// One or more whole lines, or `None` at the end. The future may be dropped.
+    /// Returns one or more whole lines, or `None` at the end. Cancel-safe.
     async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         while let Some(upload) = &mut self.upload {
             let Some(piece) = upload.next().await.map_err(|error| Refusal::new(BAD_REQUEST, error))? else {
@@ -130,8 +130,7 @@ pub(crate) async fn stream(node: &Arc<Node>, request: &mut Request<Bytes>) -> Re
     Ok(response)
 }
 
-/// The acknowledgements. They are only counted until the client takes them, so one that reads late
-/// does not stop its own rows.
+/// Pending acks are kept as a count, so that a slow reader does not block its inserts.
 struct Acks {
     body: mpsc::Sender<Bytes>,
     is_array: bool,
@@ -147,7 +146,7 @@ impl Acks {
         }
     }
 
-    /// Sends some of those that are due. The future may be dropped.
+    /// Sends a batch of pending acks. Cancel-safe.
     async fn send(&mut self) -> Option<()> {
         let until = self.written.min(self.sent + ACKS_AT_ONCE);
         let permit = self.body.reserve().await.ok()?;

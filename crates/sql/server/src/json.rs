@@ -78,11 +78,10 @@ pub(crate) fn for_server(value: &Value) -> Value {
     }
 }
 
-/// Who has written a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sender {
     Client,
-    /// It has written the result of [`for_server`].
+    /// Another server, which encodes with [`for_server`].
     Server,
 }
 
@@ -139,8 +138,7 @@ fn in_order(text: &str) -> Option<Vec<(String, &RawValue)>> {
     Some(entries)
 }
 
-/// The members of an object by their names. A key that is spelled as a known name, and stands for
-/// no other, keeps its spelling.
+/// Reads an object's members by name. A key that unambiguously matches a known name keeps its case.
 ///
 /// Differs: ksqlDB wants backquotes around such a key, and silently drops its value without them.
 pub(crate) fn read_object<'a>(

@@ -1,4 +1,4 @@
-//! The server's own clients of the brokers, and topics as the engine sees them.
+//! The server's Kafka clients, and its implementation of the engine's `Topics`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,8 +58,7 @@ impl Kafka {
         self.cluster().metadata().brokers.len()
     }
 
-    /// A producer that creates no topic, and gives a record up after `timeout`, so that none
-    /// arrives long after its error.
+    /// A producer without topic auto-creation. Records expire after `timeout`, so none lands late.
     pub(crate) fn producer(&self, timeout: Duration) -> anyhow::Result<Producer> {
         let timeout = timeout.as_millis().to_string();
         let timeouts = ["delivery.timeout.ms", "request.timeout.ms", "max.block.ms"].map(|key| (key, timeout.as_str()));
@@ -73,7 +72,7 @@ impl Kafka {
         client_config(ClientKind::Consumer, &self.properties, &fixed)
     }
 
-    /// Asks a broker, and not the cache.
+    /// Describes a topic, bypassing the metadata cache.
     pub(crate) async fn describe(&self, topic: &str) -> Result<Option<TopicDescription>, ClientError> {
         match self.admin.describe_topics(&[topic.to_owned()]).await.remove(topic) {
             Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(None),
@@ -85,7 +84,7 @@ impl Kafka {
         Ok(self.admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|group| group.group_id).collect())
     }
 
-    /// The topics that the application of a group reads, without its own. It blocks.
+    /// Returns a Streams group's source topics, without internal ones. Blocks.
     pub(crate) fn inputs_of(&self, group: &str) -> Result<BTreeSet<String>, ClientError> {
         let groups = [group.to_owned()];
         let described = match self.runtime.block_on(self.admin.describe_streams_groups(&groups)).remove(group) {
@@ -151,7 +150,7 @@ pub(crate) fn partitions_of(topic: &TopicDescription) -> Vec<TopicPartition> {
     topic.partitions.iter().map(|partition| TopicPartition::new(topic.name.as_str(), partition.partition)).collect()
 }
 
-/// For threads that may block.
+/// A blocking implementation of the engine's `Topics`.
 pub(crate) struct BlockingTopics {
     kafka: Kafka,
     created: Mutex<Vec<String>>,
@@ -159,12 +158,11 @@ pub(crate) struct BlockingTopics {
 }
 
 impl BlockingTopics {
-    /// The topics that were created through this value.
     pub(crate) fn created(&self) -> Vec<String> {
         self.created.lock().clone()
     }
 
-    /// Whether a topic that it was to create was there already.
+    /// Whether a topic creation lost a race: the topic already existed.
     pub(crate) fn was_overtaken(&self) -> bool {
         self.was_overtaken.load(Ordering::Relaxed)
     }

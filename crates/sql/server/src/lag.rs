@@ -12,11 +12,10 @@ use tokio::time::timeout;
 use crate::kafka::{Kafka, partitions_of};
 use crate::persistent::Seen;
 
-/// A scrape of the metrics must not wait for brokers that are away.
+/// A metrics scrape must not hang on unreachable brokers.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
 
-/// Returns the lag of the query's tasks on this server. If it has lost them, this is the lag of its
-/// whole group, or `None` if the brokers do not tell.
+/// Returns the lag of the query's local tasks, or else of its group. `None` if unknown.
 pub(crate) async fn lag(kafka: &Kafka, query: &PersistentQuery, seen: &Seen) -> Option<i64> {
     match &seen.streams {
         Some(streams) if streams.state() == StreamsState::Running || !streams.tasks().is_empty() => Some(streams.lag()),

@@ -1,4 +1,4 @@
-//! The places from which a server gets its properties, each over the one before.
+//! Merges the sources of server properties in order of precedence.
 
 use ottla_service::rest_config::securing;
 use ottla_sql::Properties;
@@ -9,8 +9,8 @@ use crate::config::STREAMS;
 /// What ksqlDB's own scripts set.
 const OF_SCRIPTS: [&str; 2] = ["ksql.log.dir", "ksql.server.install.dir"];
 
-/// Lays properties over others. A key also replaces its twin with the prefix of Streams, which
-/// would win otherwise. The keys of TLS do not, because without the prefix they are the listeners'.
+/// Applies overrides. A key also replaces its `ksql.streams.` form, which would otherwise win. TLS
+/// keys do not, because unprefixed they configure the listeners.
 pub fn overlay(all: &mut Properties, above: impl IntoIterator<Item = (String, String)>) -> anyhow::Result<()> {
     let (above, mut below) = (above.into_iter().collect::<Properties>(), all.clone());
     let is_replaced = |key: &str| key.strip_prefix(STREAMS).is_some_and(|short| above.contains_key(short) && !short.starts_with("ssl."));
@@ -20,8 +20,8 @@ pub fn overlay(all: &mut Properties, above: impl IntoIterator<Item = (String, St
     Ok(())
 }
 
-/// Returns the system properties of Java's options that secure the server. In ksqlDB all of them beat
-/// the file, but one such as `ksql.service.id` would hide the statements that a server has stored so far.
+/// Returns the security-related `-D` options. ksqlDB applies all `-D` options, but one such as
+/// `ksql.service.id` would hide the statements stored so far.
 pub fn java_properties() -> anyhow::Result<Properties> {
     let is_own = |name: &str| {
         name.starts_with("ksql.") || ["bootstrap.", "listener", "sasl.", "security.protocol", "ssl."].iter().any(|it| name.starts_with(it))

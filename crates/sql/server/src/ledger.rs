@@ -1,8 +1,7 @@
-//! What follows from the records of the command topic. It does no I/O, so every server comes to the
-//! same result.
+//! The deterministic state machine that the command topic drives. It does no I/O.
 //!
-//! Each entry says how many entries counted when it was planned, and counts only if that is still
-//! so. Of two servers that write at once, the later therefore loses, and plans again.
+//! Optimistic concurrency: an entry is accepted only if no other was accepted since it was planned.
+//! The server that loses plans again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,17 +11,16 @@ use serde::{Deserialize, Serialize};
 
 /// The format of the entries that this release writes.
 pub(crate) const FORMAT: u32 = 1;
-/// For how many of the last entries a writer can look up what became of its own.
+/// The number of recent entries whose outcome a writer can look up.
 const REMEMBERED: usize = 1_000;
 
-/// The value of a record.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Entry {
-    /// The format. It also tells ottla's records from ksqlDB's.
+    /// The format version. It also distinguishes ottla's records from ksqlDB's.
     pub(crate) ottla: u32,
-    /// How many entries counted when this one was planned.
+    /// The number of accepted entries when this one was planned.
     pub(crate) follows: u64,
-    /// By this a writer knows its entry, even if it has heard nothing from the broker.
+    /// Lets the writer recognize its entry even without a produce response.
     pub(crate) token: String,
     #[serde(flatten)]
     pub(crate) action: Action,
@@ -36,7 +34,6 @@ pub(crate) enum Action {
     Terminate {},
 }
 
-/// What became of an entry.
 #[derive(Clone)]
 pub(crate) enum Fate {
     Counted { offset: i64, applied: Applied },
@@ -54,12 +51,12 @@ pub(crate) struct Ledger {
     pub(crate) engine: Engine,
     pub(crate) counted: u64,
     pub(crate) statuses: BTreeMap<String, Status>,
-    /// The application ids of the queries that have ended for good.
+    /// The application ids of terminated queries.
     pub(crate) retired: BTreeSet<String>,
     /// How often each query was resumed.
     resumes: BTreeMap<String, u64>,
     pub(crate) is_terminated: bool,
-    /// The number of records that are no entries.
+    /// The number of skipped records that are not entries.
     pub(crate) strays: u64,
     fates: VecDeque<(String, Fate)>,
 }
@@ -78,15 +75,13 @@ impl Ledger {
         }
     }
 
-    /// Takes the next record. An error is a predicate for the topic, and means that no later record
-    /// may be taken.
+    /// Applies a record. An error is fatal, and completes the sentence "The command topic …".
     ///
-    /// A stray record among the entries is passed over. It cannot be deleted, so it would end the
-    /// service for good; and if it stands in the place of an entry, the next one shows the gap.
+    /// Stray records cannot be deleted, so they are skipped. A lost entry still shows as a gap.
     pub(crate) fn take(&mut self, offset: i64, value: &[u8]) -> Result<(), String> {
         let Some(entry) = read(offset, value)? else {
             if self.counted == 0 {
-                return Err(format!("has a record at offset {offset} that is no statement; choose another ksql.service.id"));
+                return Err(format!("has a record at offset {offset} that is not a statement; choose another ksql.service.id"));
             }
             self.strays += 1;
             return Ok(());
@@ -184,7 +179,7 @@ mod tests {
         writer.take(0, &entry(&writer, "a", "CREATE TYPE A AS INT;")).unwrap();
         let second = entry(&writer, "b", "CREATE TYPE B AS INT;");
         for (value, problem) in
-            [(&second[..], "has lost"), (br#"{"statement":"x"}"#, "of ksqlDB"), (br#"{"ottla":2}"#, "later"), (b"", "no statement")]
+            [(&second[..], "has lost"), (br#"{"statement":"x"}"#, "of ksqlDB"), (br#"{"ottla":2}"#, "later"), (b"", "not a statement")]
         {
             assert!(ledger().take(1, value).unwrap_err().contains(problem));
         }

@@ -1,5 +1,4 @@
-//! Deletes what a terminated query has left in the cluster: its internal topics, their subjects,
-//! and its group.
+//! Deletes a terminated query's internal topics, subjects and group.
 //!
 //! Invariant: only the topics that the query's own group names are deleted, so a name that merely
 //! looks alike is safe.
@@ -18,8 +17,7 @@ use tracing::{info, warn};
 
 use crate::kafka::Kafka;
 
-/// The pauses between attempts add up to a few minutes, which outlasts the session of a member that
-/// has died.
+/// Retries span a few minutes, longer than a dead member's session timeout.
 const ATTEMPTS: u32 = 60;
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(5));
 

@@ -2,19 +2,19 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `server`, `config`, `headless` | the start and the end, and the properties |
+//! | `server`, `config`, `headless` | startup, shutdown and configuration |
 //! | `rest`, `health`, `refusal`, `session` | routes, errors, and what a request sets |
 //! | `statements`, `describe`, `windows`, `connectors`, `assertions`, `termination` | what `/ksql` does |
 //! | `select`, `plans`, `pull`, `look_up`, `forwarded`, `push`, `print`, `outbox`, `answer`, `json`, `inserts` | rows out and in |
-//! | `node`, `commands`, `ledger` | what requests share, the command topic, and what follows from it |
+//! | `node`, `commands`, `ledger` | shared state, the command topic, and its state machine |
 //! | `persistent`, `lag`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
 //! | `guarantee`, `first_offsets` | whether a new query runs exactly once, and where it begins |
-//! | `budgets`, `confinement` | what a query may take, and see |
+//! | `budgets`, `confinement` | resource limits and secret masking |
 //!
 //! Invariant: only the reader of the command topic changes streams, tables and queries, so all
 //! servers of a service agree.
 //!
-//! Invariant: work whose size a request chooses does not keep a thread from other requests.
+//! Invariant: work that scales with a request's input never blocks other requests.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

@@ -1,4 +1,4 @@
-//! Takes the rows of a pull query from the store, within its time.
+//! Reads a pull query's rows from the state store, within its timeout.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,10 +18,10 @@ use crate::json::for_server;
 use crate::outbox::Outbox;
 use crate::refusal::{Refusal, Result, SERVER_ERROR, unavailable};
 
-/// The first rows go out in one piece, up to this number and size.
+/// The limits on the first batch of rows.
 pub(crate) const FIRST_ROWS: usize = 64;
 const FIRST_BYTES: usize = 256 << 10;
-/// How long they may keep a thread that answers requests.
+/// How long the first batch may occupy a request thread.
 const FIRST_TIME: Duration = Duration::from_millis(20);
 
 pub(crate) fn refusal(error: StreamsError) -> Refusal {
@@ -38,7 +38,7 @@ pub(crate) struct LookUp {
     pub(crate) left: usize,
     pub(crate) is_plain: bool,
     pub(crate) is_for_server: bool,
-    /// It moves by the time that the query waits for its client or for other servers.
+    /// Extended by the time spent waiting for the client or other servers.
     pub(crate) deadline: Instant,
     /// A row that was too large to be among the first.
     pub(crate) put_off: Option<Row>,
@@ -82,8 +82,7 @@ impl LookUp {
         Ok(Step::Row(if self.is_for_server { row.iter().map(for_server).collect() } else { row }))
     }
 
-    /// Returns the first rows, and after them the end if they are all. Only a plain query may call
-    /// it on a thread that answers requests.
+    /// Returns the first batch of events. Only plain queries may run it on a request thread.
     pub(crate) fn first_rows(&mut self, is_wanted: impl Fn() -> bool) -> Result<Vec<Event>> {
         let (began, mut events, mut bytes) = (Instant::now(), Vec::new(), 0);
         let mut now = began;
@@ -130,7 +129,7 @@ impl LookUp {
     }
 }
 
-/// Waits until the query may compute a row. It blocks.
+/// Blocks until the query gets a permit to compute a row.
 fn turn(config: &Config, deadline: Instant) -> Result<SemaphorePermit<'_>> {
     let turns = &config.budgets.pull_turns;
     let waited = || Handle::current().block_on(timeout_at(deadline.into(), turns.acquire())).ok()?.ok();

@@ -1,4 +1,4 @@
-//! What the requests of one server share.
+//! The server state that all requests share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -25,7 +25,6 @@ use crate::refusal::{BAD_STATEMENT, Refusal, Result};
 use crate::registries::Registries;
 use crate::transients::Transients;
 
-/// The streams, tables and queries between two commands.
 pub(crate) struct View {
     pub(crate) engine: Engine,
     pub(crate) plans: Plans,
@@ -61,9 +60,9 @@ pub(crate) struct Node {
     /// Calls the other servers, which have the same scheme as this one.
     pub(crate) peers: HttpClient,
     pub(crate) scheme: &'static str,
-    /// The `HOST:PORT` at which they reach this one.
+    /// This server's advertised `HOST:PORT`.
     pub(crate) address: String,
-    /// One for each pull query that waits for another server, the disk or its client.
+    /// Slots for pull queries that wait for another server, the disk or their client.
     pub(crate) slow_pulls: Arc<Shares>,
     pub(crate) counts: Counts,
     pub(crate) stopping: watch::Sender<bool>,
@@ -78,13 +77,12 @@ impl Node {
         Ok(self.registries.of(caller)?.map(|registry| registry as Arc<dyn SchemaRegistry>))
     }
 
-    /// Returns an engine that asks the registry as the caller would.
+    /// Returns an engine that uses the caller's registry client.
     pub(crate) fn engine_of(&self, caller: &Caller, engine: &Engine) -> Result<Engine> {
         Ok(engine.with_registry(self.registry_of(caller)?))
     }
 
-    /// A view that has the source if any server has created it. Only a miss costs a request to a
-    /// broker.
+    /// Returns a snapshot, first catching up with the command topic if `source` is unknown.
     pub(crate) async fn view_with(&self, source: &str) -> Arc<View> {
         if self.view().engine.source(source).is_none() {
             let _ = self.commands.catch_up().await;

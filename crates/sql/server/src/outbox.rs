@@ -1,4 +1,4 @@
-//! The events of a query on their way to its client, bounded by their number and by their size.
+//! A queue from a query to its client, bounded by event count and size.
 
 use std::sync::Arc;
 
@@ -14,9 +14,9 @@ use crate::answer::{Claim, Event};
 use crate::config::Config;
 use crate::refusal::Result;
 
-/// So many small events wait for a slow reader before its query must wait too.
+/// The number of small events that are queued before backpressure applies.
 const WAITING: usize = 256;
-/// An event waits until no more are ahead of it than fit into this, if all had its size.
+/// The approximate byte limit, assuming that queued events are as large as the new one.
 const WAITING_BYTES: usize = 1 << 20;
 
 pub(crate) struct Outbox {
@@ -25,7 +25,7 @@ pub(crate) struct Outbox {
     client: Holder,
     /// PRINT has none.
     schema: Option<Arc<LogicalSchema>>,
-    /// One large row at a time is on its way, so a slow reader makes its query wait and not fail.
+    /// Allows one large row in flight, so a slow reader blocks its query instead of failing it.
     large_turn: Arc<Semaphore>,
     runtime: Handle,
 }
@@ -74,8 +74,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// As [`Outbox::send`], for code that cannot await. A runtime gives its other work to another
-    /// thread meanwhile, so only this query waits for its reader.
+    /// A blocking [`Outbox::send`]. The runtime moves its other tasks to another thread meanwhile.
     pub(crate) fn blocking_send(&self, event: Event) -> Result<()> {
         let bytes = self.bytes_of(&event);
         let has_room = bytes <= LARGE_ROW && self.events.capacity() >= places_for(bytes);
@@ -86,7 +85,7 @@ impl Outbox {
     }
 }
 
-/// Returns how many places must be free before an event of this size goes.
+/// Returns how many queue slots must be free to send an event of this size.
 fn places_for(bytes: usize) -> usize {
     WAITING.saturating_sub(WAITING_BYTES / bytes.max(1)).max(1)
 }

@@ -1,5 +1,4 @@
-//! Runs the persistent queries: starts each as an application of Streams, starts it again after a
-//! failure, and ends it.
+//! Supervises the persistent queries: starts, restarts and stops their Streams applications.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -30,21 +29,20 @@ use crate::{first_offsets, leftovers};
 /// Without these, a new group waits three seconds for its tasks.
 const GROUP_DEFAULTS: [(&str, &str); 2] =
     [("group.streams.initial.rebalance.delay.ms", "0"), ("group.streams.assignment.interval.ms", "0")];
-/// How long a query that must stop may go on with the rows that one record turns into.
+/// How long a stopping query may keep emitting the rows of its current record.
 const LAST_RECORD_WAIT: Duration = Duration::from_secs(10);
 
-/// What all queries of a server share.
 pub(crate) struct Workshop {
     pub(crate) config: Arc<Config>,
     pub(crate) kafka: Kafka,
     pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
     pub(crate) pool: StreamsPool,
     pub(crate) log: ProcessingLog,
-    /// The `HOST:PORT` at which other servers reach this one.
+    /// This server's advertised `HOST:PORT`.
     pub(crate) address: Option<String>,
-    /// A server with a queries file has none.
+    /// The command topic's id. `None` in headless mode.
     command_topic: Option<Uuid>,
-    /// By the ids of their applications.
+    /// Keyed by application id.
     jobs: Jobs,
 }
 
@@ -62,8 +60,7 @@ impl Workshop {
         Workshop { config, kafka, registry, pool, log, address, command_topic, jobs }
     }
 
-    /// Returns how many tasks with state a query has, if this server runs them all. The start of the
-    /// query reports a topic that cannot be described.
+    /// Counts a query's stateful tasks. Metadata errors are left for its start to report.
     pub(crate) async fn stateful_tasks(&self, stateful_parts: usize, sources: &[Arc<Source>]) -> usize {
         let mut partitions = 1;
         for source in sources.iter().filter(|_| stateful_parts > 0) {
@@ -75,12 +72,12 @@ impl Workshop {
     pub(crate) async fn take_files(&self, files: &mut Files, query: &PersistentQuery) -> Result<(), Refusal> {
         let stateful_tasks = self.stateful_tasks(query.stateful_parts(), &query.sources).await;
         let threads: usize = self.config.streams.get("num.stream.threads").and_then(|count| count.trim().parse().ok()).unwrap_or(1);
-        // Each thread reads and writes, and with state it also restores.
+        // Each thread has a consumer and a producer, and with state also a restore consumer.
         let clients = threads * if stateful_tasks > 0 { 3 } else { 2 };
         self.config.budgets.take_files(files, &Demand { clients, brokers: self.kafka.brokers(), stateful_tasks })
     }
 
-    /// Gives an application the pool, its properties, and the place to start in each topic.
+    /// Sets an application's thread pool, properties and starting offsets.
     pub(crate) fn equip(
         &self,
         streams: Streams,
@@ -98,12 +95,11 @@ impl Workshop {
         properties.extend(query.streams_properties());
         properties.extend(self.address.clone().map(|address| ("application.server".to_owned(), address)));
         let streams = Streams::new(&query.application_id, |app| query.build(app, &self.log));
-        // The confinement gives the stored ends, so a partition without one is new.
+        // With stored end offsets, a partition that has none was added later.
         let has_ends = first_offsets::stored(query).is_some();
         self.equip(streams, properties, &query.sources, |topic| has_ends || query.from_beginning(topic))
     }
 
-    /// Deletes what an application has left on this machine.
     pub(crate) async fn remove_state(&self, application: &str) {
         self.jobs.pardon(application);
         let streams = Streams::new(application, |_| {}).pool(&self.pool);
@@ -112,7 +108,7 @@ impl Workshop {
         }
     }
 
-    /// Deletes what an application has left here and in the cluster.
+    /// Deletes an application's local state and its resources in the cluster.
     pub(crate) async fn remove(&self, application: &str, declared: &BTreeSet<String>) {
         self.remove_state(application).await;
         leftovers::remove(&self.kafka, self.registry.clone(), application, declared).await;
@@ -132,11 +128,10 @@ enum Wish {
     },
     /// The server stops.
     Stop,
-    /// The query ends for good. These topics must stay.
+    /// Terminate the query and clean up, but keep these topics.
     Retire(Arc<BTreeSet<String>>),
 }
 
-/// What a query has done on this server.
 #[derive(Clone, Default)]
 pub(crate) struct Seen {
     /// `None` before the start, and between a failure and the next attempt.
@@ -146,7 +141,7 @@ pub(crate) struct Seen {
     pub(crate) failures: u64,
     /// The version of the query that was last started.
     started: Option<Arc<PersistentQuery>>,
-    /// Of the attempts before this one.
+    /// The counters of earlier attempts.
     earlier: Counters,
     has_failed: bool,
     is_paused: bool,
@@ -154,7 +149,7 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// As ksqlDB names it.
+    /// The query's state, by ksqlDB's name.
     pub(crate) fn state(&self) -> &'static str {
         let is_well = !self.has_failed || self.streams.as_ref().is_some_and(|streams| streams.state() == StreamsState::Running);
         match (self.is_paused, is_well) {
@@ -195,8 +190,7 @@ impl Persistent {
         Persistent { workshop: Arc::new(workshop), runs: Mutex::default(), tasks: Mutex::default() }
     }
 
-    /// Makes these the queries that run, and retires all others. Each comes with whether it is paused,
-    /// and how often it was resumed.
+    /// Runs the `wanted` queries (query, is paused, resume count) and terminates all others.
     pub(crate) fn reconcile(&self, wanted: Vec<(Arc<PersistentQuery>, bool, u64)>, declared: &Arc<BTreeSet<String>>) {
         let (mut runs, mut tasks) = (self.runs.lock(), self.tasks.lock());
         while tasks.try_join_next().is_some() {}
@@ -245,7 +239,7 @@ impl Persistent {
         seen.wait_for(test).await.ok().map(|seen| seen.clone())
     }
 
-    /// Waits a while until the query runs on this server, so that its author hears why it does not.
+    /// Waits for the query to start, so that a startup error reaches the client.
     pub(crate) async fn await_start(&self, query: &Arc<PersistentQuery>, within: Duration) -> Result<(), StreamsError> {
         let is_tried = |seen: &Seen| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query));
         let started = async {
@@ -266,7 +260,7 @@ impl Persistent {
         self.await_seen(id, |seen| seen.has_ended).await;
     }
 
-    /// Waits until all queries that were retired have been cleaned up. No other may run.
+    /// Waits for the cleanup of terminated queries. No other query may be running.
     pub(crate) async fn await_removals(&self) {
         let mut tasks = std::mem::take(&mut *self.tasks.lock());
         while tasks.join_next().await.is_some() {}
@@ -361,7 +355,7 @@ fn set_aside(workshop: &Workshop, query: &Arc<PersistentQuery>, reason: &SetAsid
     });
 }
 
-/// Runs one version of a query until it fails, or something else is wished.
+/// Runs one version of a query until it fails or its desired state changes.
 async fn attempt(
     workshop: &Workshop,
     query: &Arc<PersistentQuery>,

@@ -1,7 +1,6 @@
-//! The plans of recent pull queries. Planning costs more than the look-up itself, and most clients
-//! repeat a request, or change only the key in it.
+//! Caches pull query plans: planning costs more than a lookup, and mostly only the key varies.
 //!
-//! Invariant: a kept plan gives the rows that a new one would.
+//! Invariant: a cached plan returns the same rows as a new one.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ const LONGEST_KEPT_TEXT: usize = 1_024;
 
 pub(crate) struct Pull {
     pub(crate) query: PullQuery,
-    /// With its variables filled in.
+    /// The statement after variable substitution.
     pub(crate) text: String,
     pub(crate) properties: Properties,
 }
@@ -60,7 +59,7 @@ impl Plans {
         Some(Arc::new(Pull { query, text: text.to_owned(), properties: properties.clone() }))
     }
 
-    /// `body` is `None` if more than the plan depends on the request.
+    /// Caches a plan. `body` is `None` if the request affects more than the plan.
     pub(crate) fn keep(&self, body: Option<&[u8]>, statement: &Query, pull: &Arc<Pull>) {
         let filter = statement.filter.as_ref();
         if let Some(((beginning, literal), key)) = split_literal(&pull.text).zip(pull.query.only_key.as_ref())
@@ -69,8 +68,7 @@ impl Plans {
         {
             self.by_beginning.put(beginning.as_bytes(), pull);
         }
-        // A plan holds the keys and window bounds as values, and a function such as UNIX_TIMESTAMP
-        // gives others the next time.
+        // Plans hold evaluated keys and bounds, which go stale with calls like UNIX_TIMESTAMP.
         let calls = filter.is_some_and(|filter| filter.walk().any(|part| matches!(part.kind, ExprKind::Call { .. })));
         body.filter(|_| !calls).into_iter().for_each(|body| self.by_request.put(body, pull));
     }

@@ -85,8 +85,7 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
     Ok(Answer { head: None, ready: Vec::new(), more: Some(more) })
 }
 
-/// Assigns the partitions that the topic gains. All their records are new, and the consumer resets
-/// to the earliest.
+/// Assigns newly added partitions, which are read from the earliest offset.
 async fn follow_partitions(kafka: &Kafka, consumer: &Consumer, topic: &str) -> Result<()> {
     loop {
         sleep(PARTITIONS_CHECK).await;
@@ -143,14 +142,14 @@ fn time(ms: i64) -> String {
     if ms < 0 { "N/A".to_owned() } else { format!("{} {} Z", date_text(ms / 86_400_000).replace('-', "/"), clock_text(ms)) }
 }
 
-/// The keys or the values.
+/// Formats either the keys or the values.
 struct Side {
     part: Part,
-    /// Of the stream or table that has the topic.
+    /// The window of the stream or table on this topic.
     window: Option<WindowInfo>,
     registry: Option<(Decoder, Arc<dyn SchemaRegistry>)>,
     last_schema: Option<(ottla_sql_formats::SchemaId, &'static str)>,
-    /// Of the last bytes that were not null.
+    /// The format detected for the last non-null bytes.
     format: Option<String>,
 }
 
@@ -169,7 +168,7 @@ impl Side {
     }
 
     async fn registered(&mut self, record: &ConsumerRecord, bytes: &[u8]) -> Option<(&'static str, String)> {
-        // Small numbers begin as a schema's id does.
+        // Small integers also start with a zero magic byte.
         let (decoder, registry) = self.registry.as_mut().filter(|_| bytes.len() > 5 && !bytes.starts_with(&[0; 5]))?;
         if let Some(id) = decoder.missing(&record.topic, &record.headers, bytes) {
             decoder.fetch(&record.topic, id).await;

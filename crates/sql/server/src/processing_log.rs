@@ -1,5 +1,4 @@
-//! The processing log: what queries report about single records, for the server's log and for a
-//! topic that SQL can read.
+//! The processing log: writes per-record query errors to the server log and to a topic.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +15,7 @@ use tracing::warn;
 use crate::config::ProcessingLogConfig;
 use crate::kafka::Kafka;
 
-/// So many incidents may wait for the topic. A query never waits for its log.
+/// The queue capacity. A query never blocks on its log.
 const WAITING: usize = 4_096;
 const LINES_A_SECOND: u32 = 10;
 const MAX_RECORD_BYTES: usize = 16 << 10;
@@ -24,7 +23,7 @@ const MAX_RECORD_BYTES: usize = 16 << 10;
 #[derive(Default)]
 pub(crate) struct Counts {
     pub(crate) incidents: AtomicU64,
-    /// Those that did not reach the topic.
+    /// Entries that did not reach the topic.
     pub(crate) dropped: AtomicU64,
 }
 

@@ -1,6 +1,6 @@
-//! Pull queries on tables: looks up the rows that this server has, and asks the owners of the others.
+//! Routes pull queries on tables: reads local partitions, and forwards to the owners of the others.
 //!
-//! Invariant: a partition that cannot be read is an error, and never a reason for fewer rows.
+//! Invariant: an unreadable partition fails the query; results are never partial.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,14 +28,11 @@ use crate::refusal::{BAD_REQUEST, Refusal, Result, SERVER_ERROR, TOO_MANY_REQUES
 use crate::rights;
 use crate::session::Arguments;
 
-/// The request property by which one server asks another for some partitions, and forbids it to ask
-/// further.
+/// The request property with the partitions of a forwarded query, which is not forwarded again.
 const PARTITIONS: &str = "request.ksql.query.pull.partitions";
-/// The request property that says whose partitions they are. The address of a server that has died
-/// may soon be that of another service, with a table of the same name.
+/// The request property with the application id, in case another service has reused the address.
 const APPLICATION: &str = "request.ksql.query.pull.application";
 
-/// The part of a query for which another server asks.
 pub(crate) struct Share {
     partitions: Vec<i32>,
     application: Option<String>,
@@ -51,7 +48,7 @@ impl Share {
     }
 }
 
-/// Names the query that keeps the table, among all services and clusters.
+/// A globally unique name for the query that materializes the table.
 fn application(node: &Node, pull: &Pull) -> String {
     format!("{}/{}", node.kafka.cluster_id, pull.query.query.application_id)
 }
@@ -62,7 +59,7 @@ fn permit(node: &Node, caller: &Caller) -> Result<shares::Share> {
     node.slow_pulls.take(&caller.holder(), 1).ok_or_else(busy)
 }
 
-/// This server asks others with the caller's login.
+/// Runs a pull query. Forwarded requests carry the caller's credentials.
 pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, caller: &Caller) -> Result<Answer> {
     let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
     let query = &pull.query;

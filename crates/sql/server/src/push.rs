@@ -1,5 +1,4 @@
-//! Push queries, and pull queries on streams: each is an application without a group, which lives
-//! as long as its client listens.
+//! Push queries and stream pull queries: groupless Streams applications that end with their client.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -32,12 +31,11 @@ fn refusal(error: StreamsError) -> Refusal {
     Refusal::new(code, error)
 }
 
-/// Where a query's rows go.
 struct Outlet {
     outbox: Outbox,
-    /// How many more may go.
+    /// The rows remaining under LIMIT.
     left: AtomicU64,
-    /// Set when no more may go: `Ok` if LIMIT is reached.
+    /// Set when the output is closed: `Ok` if LIMIT is reached.
     end: OnceLock<Result<()>>,
     ended: Notify,
 }
@@ -68,11 +66,11 @@ async fn check_topics(kafka: &Kafka, sources: &[Arc<Source>]) -> Result<()> {
     Ok(())
 }
 
-/// Returns when a topic has been deleted. To the client, the query would only seem quiet.
+/// Resolves when a source topic is deleted. Otherwise the query would just look idle.
 async fn topic_deleted(kafka: &Kafka, sources: &[Arc<Source>]) -> Refusal {
     loop {
         sleep(TOPIC_CHECK).await;
-        // One broker that is behind, as after its start, must not end the query.
+        // Stale metadata from one broker must not end the query.
         if check_topics(kafka, sources).await.is_err() {
             sleep(TOPIC_CHECK).await;
             if let Err(gone @ Refusal { code: BAD_STATEMENT, .. }) = check_topics(kafka, sources).await {
@@ -88,7 +86,7 @@ fn naming(log: &ProcessingLog, id: String) -> ProcessingLog {
     Arc::new(move |incident: Incident| log(Incident { logger: incident.logger.replacen("transient", &id, 1), ..incident }))
 }
 
-/// By default a query does not show the rows that a persistent query has written and aborted.
+/// Returns the Streams properties. By default, aborted records are not read.
 fn properties_of(query: &TransientQuery) -> Properties {
     let mut properties = query.streams_properties();
     properties.entry("isolation.level".to_owned()).or_insert_with(|| "read_committed".to_owned());
@@ -119,7 +117,7 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
     let streams = Streams::new(id, |app| query.build(app, &log, Arc::new(move |row| rows.take(row))));
     let streams =
         workshop.equip(hosted(streams, confinement.clone()), properties_of(&query), &query.sources, |topic| query.from_beginning(topic));
-    // A question leaves nothing in the cluster, so it keeps no copy of a record that it cannot read.
+    // Transient queries leave nothing in the cluster, so disable the dead letter queue.
     let streams = streams.property("errors.dead.letter.queue.topic.name", "");
     let streams = if query.ends { streams.until_end() } else { streams.without_group() }.start().await.map_err(refusal)?;
     // The header tells the client that the query sees every record from now on.
@@ -142,7 +140,7 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
         outlet.left.store(0, Ordering::Relaxed);
         confinement.give_up();
         drop((streams, files));
-        // A query that still waits for its reader counts towards the limit.
+        // A query that is blocked on its client still counts towards the push query limit.
         let Ok(room) = outlet.outbox.events.reserve().await else { return };
         drop(seat);
         let last = outlet.end.get().map_or_else(|| ended.map(|()| COMPLETED), |end| end.clone().map(|()| LIMIT_REACHED));

@@ -29,10 +29,10 @@ pub(crate) type Result<T> = std::result::Result<T, Refusal>;
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct Refusal {
-    /// The status of HTTP, and two more digits.
+    /// The HTTP status followed by two more digits.
     pub(crate) code: u32,
     pub(crate) message: String,
-    /// The statement to blame, with its secrets masked.
+    /// The failed statement, with secrets masked.
     statement: Option<String>,
     pub(crate) place: Option<Place>,
     /// The results of the statements before it.
@@ -48,10 +48,10 @@ impl Refusal {
         Refusal::new(u32::from(status.as_u16()) * 100, message)
     }
 
-    /// Blames the statement, in which the place is counted.
+    /// Attaches the statement that the error's span refers to.
     pub(crate) fn about(mut self, text: &str) -> Refusal {
         let masked = mask_secrets(text);
-        // Masking moves the words.
+        // Masking shifts positions, which invalidates the span.
         self.place = self.place.filter(|_| masked == text);
         self.statement.get_or_insert(masked);
         self
@@ -103,7 +103,7 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T>
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(Refusal::new(SERVER_ERROR, "Internal Server Error")))
 }
 
-/// Refuses a pull query that may succeed a moment later.
+/// A retriable pull query error.
 pub(crate) fn unavailable(cause: impl Display) -> Refusal {
     Refusal::new(NOT_READY, format!("Unable to execute pull query: {cause}. Try again in a moment."))
 }

@@ -1,7 +1,6 @@
 //! The clients of the schema registry.
 //!
-//! Invariant: the login that `--secure` gives the server is for its own queries. What it asks of the
-//! registry for a caller, it asks with that caller's login.
+//! Invariant: under `--secure`, requests made for a caller use that caller's credentials.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use ottla_wire::internal::sync::Mutex;
 use crate::config::{REGISTRY, REGISTRY_USER};
 use crate::refusal::{Refusal, Result, SERVER_ERROR};
 
-/// Each client has a thread, and the schemas that it has fetched.
+/// The limit on per-caller clients, each of which has a thread and a schema cache.
 const MAX_CALLERS: usize = 32;
 
 pub(crate) struct Registries {
@@ -27,11 +26,11 @@ pub(crate) struct Registries {
 }
 
 impl Registries {
-    /// `is_lent` means that the login in `properties` is not the operator's choice.
+    /// `is_lent` means that the credentials come from `--secure`, not from the operator.
     pub(crate) fn new(properties: &Properties, is_lent: bool) -> anyhow::Result<Registries> {
         let own = HttpRegistry::from_server_properties(properties).with_context(|| format!("in {REGISTRY}*"))?.map(Arc::new);
         let mut for_callers = properties.clone();
-        // A caller's password must not be taken for a reference to a file.
+        // A caller's password must not be resolved as a config provider reference.
         for_callers.retain(|key, _| !key.contains("config.providers"));
         Ok(Registries { own, for_callers: is_lent.then_some(for_callers), of_callers: Mutex::default() })
     }

@@ -158,7 +158,7 @@ impl Observed for Rest {
         Box::pin(health::metrics(&self.node, format))
     }
 
-    /// A restart would not mend the command topic, and would end the queries that still run.
+    /// A broken command topic is not reported: a restart would only stop the running queries.
     fn unhealthy(&self) -> Option<&'static str> {
         None
     }
@@ -176,7 +176,7 @@ impl Observed for Rest {
                 .engine
                 .queries()
                 .find(|query| !is_at_work(&query.id))
-                .map(|query| format!("the query {} is not at work", query.id))
+                .map(|query| format!("the query {} is not running", query.id))
         };
         let trouble = self.node.commands.progress.borrow().trouble.clone();
         trouble.or_else(idle)

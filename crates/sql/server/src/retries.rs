@@ -1,7 +1,7 @@
 //! Decides whether a persistent query that has failed starts again by itself.
 //!
-//! A start goes back to the last commit. Without transactions it writes the rows since then again, so
-//! a failure that comes at each start would fill the output with copies.
+//! Without transactions each restart re-emits the rows since the last commit, so a recurring
+//! failure would fill the output with duplicates.
 
 use std::time::Duration;
 
@@ -10,17 +10,16 @@ use ottla_streams::StreamsError;
 
 use crate::budgets::QUERY_BYTES;
 
-/// A query that has run for so long has got over its last failure, unless the next is the same.
+/// After this much uptime a query counts as recovered, unless the same failure recurs.
 const RECOVERED_AFTER: Duration = Duration::from_secs(600);
 
-/// The failures of one query.
 #[derive(Default)]
 pub(crate) struct Retries {
     last: Option<StreamsError>,
 }
 
 impl Retries {
-    /// Notes a failure, and returns whether the query must wait for its operator.
+    /// Records a failure, and returns whether automatic restarts must stop.
     pub(crate) fn must_wait(&mut self, failure: &StreamsError, ran_for: Duration, leaves_repeats: bool) -> bool {
         // Streams passes the error of a closure on as text.
         let names = |keys: [&str; 2]| keys.iter().any(|key| failure.to_string().contains(key));
@@ -30,7 +29,7 @@ impl Retries {
         let is_repeated = self.last.replace(failure.clone()).is_some_and(|last| last == *failure || ran_for < RECOVERED_AFTER);
         match failure {
             _ if names([ROW_BYTES, QUERY_BYTES]) => true,
-            // Time and shared memory may have been short only once.
+            // A timeout or an exhausted shared budget may be transient.
             _ if names([ROW_TIMEOUT, LARGE_ROWS_BYTES]) => is_repeated,
             StreamsError::Record { .. } => leaves_repeats,
             _ => leaves_repeats && is_repeated,

@@ -1,8 +1,7 @@
-//! What the caller of a statement must be allowed. Queries run with the server's own login, so the
-//! server checks first what the brokers would check for the caller.
+//! Checks the caller's ACLs for a statement, because queries run as the server's principal.
 //!
-//! A stream or table has the rights of its topic. To change or drop one needs `Write`, because a reader
-//! could otherwise point a name that writers use at a topic of its own.
+//! A stream or table uses its topic's ACLs. Changing or dropping it needs `Write`, or a reader
+//! could redirect its writers to another topic.
 
 use std::sync::Arc;
 
@@ -27,7 +26,7 @@ pub(crate) fn sees_topic(caller: &Caller, topic: &str) -> bool {
     caller.may(Describe, Resource::topic(topic))
 }
 
-/// The text of a query names its sources and their columns.
+/// Whether the caller may see a query, whose text reveals its sources and their columns.
 pub(crate) fn sees_query(caller: &Caller, query: &PersistentQuery) -> bool {
     query.sources.iter().chain(&query.sink).all(|source| sees_topic(caller, &source.topic))
 }
@@ -41,7 +40,7 @@ pub(crate) fn check_owner(caller: &Caller, transient: &Transient) -> Result<()> 
     if owns(caller, transient) { Ok(()) } else { on_cluster(caller, Alter) }
 }
 
-/// Checks what the text of a statement shows. [`check_plan`] does the rest for a command.
+/// Authorizes what the statement names. For a command, [`check_plan`] does the rest.
 pub(crate) fn check_statement(caller: &Caller, engine: &Engine, statement: &Statement) -> Result<()> {
     if caller.may_do_all() {
         return Ok(());
@@ -70,7 +69,7 @@ pub(crate) fn check_statement(caller: &Caller, engine: &Engine, statement: &Stat
         }
         Statement::AssertTopic { topic, .. } => on_topic(caller, Describe, topic),
         Statement::AssertSchema { subject: Some(subject), .. } => on_topic(caller, Describe, names::topic_of(subject)),
-        // Connect asks for the same, unless the operator has given this server a login for it.
+        // The permission that Connect itself requires, unless the server has its own credentials.
         Statement::CreateConnector { .. } | Statement::DropConnector { .. } => on_cluster(caller, Alter),
         Statement::DescribeConnector(_) | Statement::List(Listing::Connectors(_) | Listing::Properties) => {
             on_cluster(caller, DescribeConfigs)
@@ -80,7 +79,7 @@ pub(crate) fn check_statement(caller: &Caller, engine: &Engine, statement: &Stat
     }
 }
 
-/// Checks all that a command would do. `before` is the engine that has made the plan.
+/// Authorizes all effects of a command. `before` is the engine that made the plan.
 pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Result<()> {
     if caller.may_do_all() || plan.is_empty() {
         return Ok(());

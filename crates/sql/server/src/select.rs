@@ -1,5 +1,4 @@
-//! The routes for queries: `/query`, `/query-stream` and `/ws/query` differ only in how the answer
-//! goes out.
+//! The query routes `/query`, `/query-stream` and `/ws/query`, which differ only in their output.
 
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result, blocking};
 use crate::session::{Arguments, Session, read_body, statements_of};
 use crate::{print, pull, push, rights};
 
-/// Reading a request of this size does not hold up others.
+/// Requests below this size are parsed inline without delaying others.
 const SHORT_REQUEST: usize = 4_096;
 
 pub(crate) async fn over_http(node: &Arc<Node>, request: &Request<Bytes>, is_older_route: bool) -> Result<Response<Bytes>> {
@@ -114,8 +113,7 @@ async fn select(
     let view = node.view_with(&query.from.source.name).await;
     let (topics, properties, caller) = (node.kafka.topics(), session.properties, &session.caller);
     let is_lookup = query.is_pull() && view.engine.source(&query.from.source.name).is_some_and(|source| source.kind == SourceKind::Table);
-    // Only a key in one of the registry's formats makes the plan of a look-up wait, and only calls
-    // make that of a short one long.
+    // Planning a short lookup is fast unless it needs the registry or evaluates calls.
     let is_quick = is_lookup
         && text.len() < SHORT_REQUEST
         && !has_calls(&query)

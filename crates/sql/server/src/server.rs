@@ -1,4 +1,4 @@
-//! The start and the end of a server.
+//! Server startup and shutdown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,6 @@ use crate::rest::Rest;
 use crate::session::Session;
 use crate::{guarantee, headless, processing_log, statements};
 
-/// Why a server did not start.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct StartError {
@@ -78,7 +77,7 @@ impl Server {
         self.urls.first().map_or("", String::as_str)
     }
 
-    /// The line for standard output that says that it is ready.
+    /// The readiness message for stdout.
     pub fn ready_line(&self) -> String {
         match &self.persistent.workshop.config.queries_file {
             Some(file) => format!("sql runs the queries of {file}"),
@@ -237,7 +236,7 @@ async fn start(properties: Properties, lent: Lent) -> anyhow::Result<Server> {
     Ok(server)
 }
 
-/// Cleans up after the queries that were terminated while this server was away, or just before it went.
+/// Finishes the cleanup of queries terminated while this server was down or stopping.
 async fn finish_removals(node: &Node) -> anyhow::Result<()> {
     let (retired, declared) = (node.commands.ledger().retired.clone(), declared_topics(&node.view().engine));
     let groups = node.kafka.groups().await?;

@@ -16,8 +16,7 @@ use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result};
 const MAX_STATEMENTS: usize = 10_000;
 const MAX_VARIABLES_BYTES: usize = 16 << 20;
 
-/// Parts of the names that only the server may set: with them a request could reach other hosts or
-/// files, or read a secret.
+/// Substrings of server-only properties, which could expose other hosts, files or secrets.
 const OF_SERVER: [&str; 12] = [
     "bootstrap.",
     "security.",
@@ -33,7 +32,7 @@ const OF_SERVER: [&str; 12] = [
     "classes",
 ];
 
-/// The routes differ in what they call the statements and the properties, and each takes both names.
+/// A request body. Every route accepts both names for the statements and the properties.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Arguments {
@@ -44,7 +43,7 @@ pub(crate) struct Arguments {
     pub(crate) session_variables: Option<BTreeMap<String, Value>>,
     pub(crate) request_properties: Option<BTreeMap<String, Value>>,
     pub(crate) command_sequence_number: Option<i64>,
-    /// Of `/inserts-stream`.
+    /// The target stream of `/inserts-stream`.
     pub(crate) target: Option<String>,
 }
 
@@ -70,12 +69,12 @@ pub(crate) fn check_name(name: &str, config: &Config) -> Result<()> {
     match denial(name, config) {
         Some(denial) => Err(Refusal::new(BAD_REQUEST, denial)),
         None if name == SUBSTITUTION || session_property(name).is_some() => Ok(()),
-        // No value passes, and the error tells why.
+        // The property is not settable, so this fails with the reason.
         None => check_property(name, "").map_err(|error| Refusal::new(BAD_REQUEST, error.message)),
     }
 }
 
-/// Why the server keeps this property for itself, if it does.
+/// Returns why a request may not override this property, if it may not.
 fn denial(name: &str, config: &Config) -> Option<String> {
     let short = short_name(name);
     let is_listed = config.denied_overrides.iter().any(|denied| short_name(denied) == short);
@@ -88,9 +87,9 @@ pub(crate) struct Session {
     pub(crate) caller: Caller,
     pub(crate) properties: Properties,
     pub(crate) variables: Variables,
-    /// `None` leaves it to the server.
+    /// Whether variables are substituted. `None` uses the server's setting.
     substitutes: Option<bool>,
-    /// The bytes of all values that DEFINE has given, of which each can repeat the ones before.
+    /// The total size of DEFINE values, which can grow exponentially by substitution.
     defined_bytes: usize,
 }
 
@@ -154,7 +153,7 @@ impl Session {
     }
 }
 
-/// The statements of a script, if the syntax of all is right.
+/// Splits a script into statements and checks their syntax.
 pub(crate) fn statements_of(script: &str) -> Result<Vec<Piece<'_>>> {
     let pieces: Vec<_> = split(script).into_iter().filter(|piece| !piece.text.is_empty()).collect();
     if pieces.len() > MAX_STATEMENTS {
@@ -163,8 +162,7 @@ pub(crate) fn statements_of(script: &str) -> Result<Vec<Piece<'_>>> {
             format!("A request may have {MAX_STATEMENTS} statements, and this one has {}.", pieces.len()),
         ));
     }
-    // A variable may stand where the grammar takes none, as after LIMIT, so such a statement is
-    // checked when it is filled in.
+    // Statements with variables, as in `LIMIT ${n}`, may parse only after substitution.
     for piece in pieces.iter().filter(|piece| !piece.text.contains("${")) {
         piece.check_syntax(Grammar::Server).map_err(|error| {
             let place = error.place.map(|place| within(piece.place, place));
@@ -174,7 +172,7 @@ pub(crate) fn statements_of(script: &str) -> Result<Vec<Piece<'_>>> {
     Ok(pieces)
 }
 
-/// Counts a place of the script from the start of its statement.
+/// Makes a span in the script relative to its statement.
 fn within(statement: Place, Place { start, end, line, column }: Place) -> Place {
     let column = if line == statement.line { column + 1 - statement.column } else { column };
     Place { start: start - statement.start, end: end - statement.start, line: line + 1 - statement.line, column }

@@ -1,7 +1,6 @@
 //! The route `/ksql`: all statements but queries.
 //!
-//! Invariant: a request is rehearsed as a whole before its first statement runs, so a wrong one
-//! changes nothing.
+//! Invariant: the whole request gets a dry run first, so an invalid one changes nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +46,7 @@ async fn read_and_run(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<V
 
 pub(crate) async fn run(node: &Arc<Node>, script: &str, mut session: Session) -> Result<Vec<Value>> {
     let texts: Vec<_> = statements_of(script)?.into_iter().map(|piece| piece.text.to_owned()).collect();
-    // A server that cannot catch up still tells what it knows. A change tries again, and is refused.
+    // Best effort: reads may be stale. A change catches up again, and is rejected if that fails.
     let _ = timeout(Duration::from_secs(1), node.commands.catch_up()).await;
     if texts.len() > 1 {
         let (node, texts, session) = (Arc::clone(node), texts.clone(), session.clone());
@@ -95,7 +94,6 @@ pub(crate) fn is_command(statement: &Statement) -> bool {
     )
 }
 
-/// Refuses what this route never takes.
 fn check_kind(statement: &Statement) -> Result<()> {
     match statement {
         Statement::Query(_) | Statement::Print(_) => Err(Refusal::new(
@@ -226,8 +224,8 @@ struct Performed {
     created: Vec<String>,
 }
 
-/// Plans a statement and makes its topic and subjects. The tree is made again, because a type may
-/// have changed. Returns `None` if somebody else has made the topic since the plan looked.
+/// Reparses (a type may have changed) and plans a statement, then creates its topic and subjects.
+/// Returns `None` if the topic was created concurrently.
 fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, properties, .. }: &Session) -> Result<Option<Performed>> {
     let topics = node.kafka.topics();
     let statement = engine.parse(text)?;
@@ -236,10 +234,10 @@ fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, proper
     let mut plan = node.engine_of(caller, &engine)?.plan(&statement, text, properties, &topics)?;
     rights::check_plan(caller, &engine, &plan)?;
     if !plan.is_empty() {
-        // Every server will do this, and none must fail at it.
+        // Test that the command applies, because every server will have to apply it.
         let (known, applied) = (engine.clone(), engine.apply(&plan.command)?);
         check_id(node, &applied, &[])?;
-        // A query that is stored without room could take that of an older one at the next start.
+        // A query stored without enough resources could displace an older one at the next start.
         if let Some(query) = applied.started.as_ref().filter(|query| known.query(&query.id).is_none()) {
             Handle::current().block_on(node.persistent.workshop.take_files(&mut Files::default(), query))?;
         }
@@ -254,7 +252,7 @@ fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, proper
     Ok(Some(Performed { plan: Arc::new(plan), created: topics.created() }))
 }
 
-/// Adds to the command with which guarantee its query runs, and where it begins.
+/// Stores the query's processing guarantee and starting offsets in its command.
 async fn settle_start(node: &Node, plan: &mut Plan, query: &PersistentQuery, replaced: Option<&PersistentQuery>) {
     let decision = node.guarantees.decide(&node.kafka, query, replaced).await;
     if let Some(warning) = decision.warning {
@@ -312,7 +310,7 @@ enum Stored {
     Counted { plan: Arc<Plan>, offset: i64, applied: Applied },
 }
 
-/// Plans and writes until the entry counts. `performed` gets the plans that have made something.
+/// Plans and appends until the entry is accepted. `performed` collects plans with side effects.
 async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut Vec<Performed>) -> Result<Stored> {
     let deadline = Instant::now() + node.config.command_timeout;
     while Instant::now() < deadline {
@@ -340,8 +338,7 @@ async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut 
     Err(Refusal::of_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "Other servers kept writing statements first. Try again."))
 }
 
-/// Deletes the topics that were made for a statement that does not count, unless the statement that
-/// won uses them.
+/// Deletes the topics created for a rejected statement, unless the winning statement uses them.
 async fn take_back(node: &Node, mut performed: Vec<Performed>) {
     let declared = declared_topics(&node.view().engine);
     performed.retain(|it| !it.created.is_empty() && !it.created.iter().any(|topic| declared.contains(topic)));

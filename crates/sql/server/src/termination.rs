@@ -25,8 +25,7 @@ struct Arguments {
     delete_topic_list: Vec<String>,
 }
 
-/// The topics of queries' results that a pattern names, with whether their keys and values have
-/// subjects.
+/// The sink topics that match a pattern, each with the parts that have subjects.
 fn doomed(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<Part>)> {
     let of_users: BTreeSet<_> = engine.sources().filter(|source| !source.is_derived).map(|source| &source.topic).collect_set();
     let is_named = |topic: &str| patterns.iter().any(|pattern| pattern.is_match(topic).unwrap_or(false));

@@ -16,13 +16,13 @@ pub(crate) struct Transient {
     pub(crate) id: String,
     pub(crate) text: String,
     pub(crate) owner: Holder,
-    /// Which of the queries in the list came later.
+    /// The sequence number in order of admission.
     number: u64,
     /// `None` for PRINT.
     pub(crate) query: Option<TransientQuery>,
-    /// Why it must end, once it must; `Ok` if a client has asked for it.
+    /// Set when the query must stop: `Ok` if a client requested it.
     ending: watch::Sender<Option<Result<()>>>,
-    /// Whether it reads its topics, so that no later record escapes it.
+    /// Whether it has started consuming, and so will see every later record.
     is_running: watch::Sender<bool>,
 }
 
@@ -43,7 +43,7 @@ impl Transient {
 #[derive(Clone, Default)]
 pub(crate) struct Transients(Arc<Mutex<BTreeMap<String, Arc<Transient>>>>);
 
-/// Keeps a query in the list.
+/// A guard that keeps a query registered.
 pub(crate) struct Seat {
     pub(crate) transient: Arc<Transient>,
     list: Transients,
@@ -60,8 +60,8 @@ impl Transients {
         self.0.lock()
     }
 
-    /// Adds a query whose id begins with `kind`. One client may have all places while no other wants
-    /// one. Then its newest query makes room.
+    /// Registers a query with the id prefix `kind`. One client may use all slots until another
+    /// needs one, which evicts its newest query.
     pub(crate) fn admit(&self, owner: Holder, kind: &str, text: &str, query: Option<TransientQuery>, limit: usize) -> Result<Seat> {
         let mut all = self.lock();
         if all.len() >= limit {
@@ -99,7 +99,7 @@ impl Transients {
         self.lock().values().filter(|transient| *transient.is_running.borrow()).cloned().collect()
     }
 
-    /// SQL turns an id into upper case, so the case plays no part.
+    /// Finds a query by id, ignoring case because SQL uppercases identifiers.
     pub(crate) fn find(&self, id: &str) -> Option<Arc<Transient>> {
         self.lock().values().find(|transient| transient.id.eq_ignore_ascii_case(id)).cloned()
     }

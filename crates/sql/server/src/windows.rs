@@ -1,4 +1,4 @@
-//! The open windows of a query, which tell its user why a final result has not come.
+//! Describes a query's open windows, to explain why a final result is still pending.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,6 @@ use ottla_sql::PersistentQuery;
 use ottla_sql_functions::timestamp_text;
 use ottla_streams::{RunningStreams, StreamsError};
 
-/// A description reads at most so many windows, open or closed.
 const MOST_READ: usize = 200_000;
 
 /// Describes the open windows in this server's partitions, if the query has windows. It blocks.
@@ -15,7 +14,7 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
     let count = || -> Result<String, StreamsError> {
         let (mut read, mut open, mut next) = (0, 0, None::<(i64, i32, i64)>);
         for owner in streams.owners(store.name())?.into_iter().filter(|owner| owner.is_local) {
-            // The windows have a time of their own, which a record that WHERE drops does not move.
+            // Windows have their own stream time, which filtered-out records do not advance.
             let (mut time, mut closings) = (i64::MIN, BTreeMap::<i64, usize>::new());
             for entry in streams.store_in(store.clone(), &[owner.partition])?.all_windows(..)? {
                 let entry = entry?;

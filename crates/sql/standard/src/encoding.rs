@@ -1,4 +1,4 @@
-//! Values as SQLite holds them, and as keys. Both forms keep the order of `ordering::compare`.
+//! Encodes values for SQLite and as byte keys. Both preserve the order of `ordering::compare`.
 //!
 //! A key is a marker, and after `PRESENT` the bytes of the value. Equal values have the same key, so
 //! -0.0 comes back from a key as 0.0, and a decimal without its trailing zeros.
@@ -38,7 +38,7 @@ pub(crate) fn to_sqlite(value: &Value) -> Stored {
     }
 }
 
-/// What `to_sqlite` cannot have made from a value of the type is NULL.
+/// The inverse of `to_sqlite`. Invalid input yields NULL.
 pub(crate) fn from_sqlite(stored: ValueRef<'_>, ty: &Type) -> Value {
     match (stored, ty) {
         (ValueRef::Integer(number), Type::Double) => Value::Double(number as f64),
@@ -52,7 +52,7 @@ pub(crate) fn from_sqlite(stored: ValueRef<'_>, ty: &Type) -> Value {
     }
 }
 
-/// Appends bytes that delimit themselves, and that compare as values of one type do.
+/// Appends a self-delimiting, order-preserving encoding of the value.
 pub(crate) fn append_key(value: &Value, key: &mut Vec<u8>) {
     key.push(if value.is_null() { NULL } else { PRESENT });
     match value {
@@ -87,7 +87,7 @@ pub(crate) fn has_ordinals(ty: &Type) -> bool {
     matches!(ty, Type::Boolean | Type::Integer | Type::BigInt | Type::Double | Type::Date | Type::Time | Type::Timestamp)
 }
 
-/// Returns a number that compares as a value of fixed size does.
+/// Maps a fixed-size value to an order-preserving integer.
 pub(crate) fn ordinal_of(value: &Value) -> Option<i64> {
     match value {
         Value::Boolean(flag) => Some(i64::from(*flag)),
@@ -157,7 +157,6 @@ fn append_decimal(number: &BigDecimal, key: &mut Vec<u8>) {
     key.push(END ^ mask);
 }
 
-/// The rest of a key.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {

@@ -1,4 +1,4 @@
-//! Computes expressions. NULL has the logic of standard SQL.
+//! Evaluates expressions with SQL's three-valued logic.
 
 use ottla_sql_functions::bytes_of;
 use ottla_sql_language::Value;
@@ -8,20 +8,20 @@ use crate::expression::{ColumnId, Expr, Iteration, Kind};
 use crate::function::Failure;
 use crate::ordering::compare;
 
-/// The most bytes that the expressions of one row may make, which also bounds the time of its lambdas.
+/// The bytes that one row's expressions may allocate. It also bounds the time of lambdas.
 const MAX_ROW_BYTES: usize = 256 << 20;
 
-/// Why a query cannot go on.
+/// An error that ends the query.
 pub(crate) type Fatal = String;
 
-/// The present values of columns, and the failures that nobody has been told of yet.
+/// The current column values, and the errors not yet reported.
 #[derive(Default)]
 pub(crate) struct Frame {
     values: Vec<Value>,
     /// The arguments of the calls that are being computed.
     stack: Vec<Value>,
     pub(crate) failures: Vec<String>,
-    /// What has been made for the present row. The caller resets it.
+    /// The bytes allocated for the current row. The caller resets it.
     pub(crate) row_bytes: usize,
 }
 
@@ -100,7 +100,7 @@ impl Frame {
         }
     }
 
-    /// `AND` and `OR` end at the first operand that has the `deciding` value.
+    /// Evaluates `AND` or `OR`, short-circuiting at the `deciding` value.
     fn connect(&mut self, operands: &[Expr], deciding: bool) -> Result<Value, Fatal> {
         let mut result = Value::Boolean(!deciding);
         for operand in operands {

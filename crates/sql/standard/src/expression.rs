@@ -36,8 +36,7 @@ pub(crate) enum Kind {
     Coalesce,
     /// The first argument is an array, and the last is the lambda's body.
     Lambda(Iteration),
-    /// The position among the query's subqueries. The arguments are the values that it is searched
-    /// for, and then the columns that it takes from outside.
+    /// An index into the subqueries. The arguments are the probe values, then correlated columns.
     Subquery(usize),
 }
 
@@ -50,7 +49,7 @@ pub(crate) enum Iteration {
     Filter {
         item: ColumnId,
     },
-    /// The second argument is the first state.
+    /// The second argument is the initial state.
     Reduce {
         item: ColumnId,
         state: ColumnId,
@@ -82,7 +81,7 @@ impl Expr {
         }
     }
 
-    /// Returns the call of a body that no NULL reaches.
+    /// Builds a strict call: NULL if any argument is NULL.
     pub(crate) fn strict(name: &str, ty: Type, arguments: Vec<Expr>, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> Expr {
         Expr::call(Function::new(name, body), ty, arguments)
     }
@@ -129,7 +128,7 @@ impl Expr {
         if let Kind::Column(id) = self.kind { Some(id) } else { None }
     }
 
-    /// This expression and all inside it, each before its arguments.
+    /// Iterates over the expression tree in pre-order.
     pub(crate) fn walk(&self) -> impl Iterator<Item = &Expr> {
         let mut pending = vec![self];
         std::iter::from_fn(move || {

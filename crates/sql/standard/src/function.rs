@@ -5,14 +5,11 @@ use std::sync::Arc;
 
 use ottla_sql_language::Value;
 
-/// Why a function has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The arguments have no result, as in a division by zero. The value is NULL, and the
-    /// user is warned.
+    /// The result is undefined, as for division by zero. It becomes NULL with a warning.
     NoValue(String),
-    /// There is a result, but it cannot be had, as after an overflow. The query ends, because NULL would
-    /// make it wrong. The text names the next step.
+    /// Ends the query, as on overflow, where NULL would be wrong. The message suggests a fix.
     Fatal(String),
 }
 

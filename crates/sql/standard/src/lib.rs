@@ -1,8 +1,9 @@
 //! Runs a query in standard SQL over tables that the caller reads. This crate has no API: any release
 //! may change it.
 //!
-//! SQLite joins, groups and sorts, and spills to disk. It has no decimals, times or nested types, and
-//! converts between its own types in silence, so this crate checks all types and computes all values.
+//! SQLite joins, groups and sorts, and spills to disk. It has no decimals, times or nested types,
+//! and converts between its own types silently, so this crate checks all types and computes all
+//! values.
 //!
 //! | Modules | Job |
 //! |---|---|

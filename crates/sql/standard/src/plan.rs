@@ -1,7 +1,6 @@
-//! The operators that a query becomes.
+//! The logical query plan.
 //!
-//! Invariant: one operator produces each column, and every operator above it, also in a subquery,
-//! knows the column by the same id.
+//! Invariant: each column has one producing operator, and one id throughout the query.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +13,6 @@ use crate::types::Type;
 
 pub(crate) type Columns = BTreeSet<ColumnId>;
 
-/// A whole query.
 #[derive(Debug)]
 pub(crate) struct Program {
     pub(crate) root: Plan,
@@ -23,7 +21,7 @@ pub(crate) struct Program {
     pub(crate) shown: Vec<Expr>,
     pub(crate) order: Vec<SortKey>,
     pub(crate) subqueries: Vec<Subquery>,
-    /// What `WITH` has named. Each may use those before it.
+    /// The plans of the CTEs. Each may use earlier ones.
     pub(crate) shared: Vec<Plan>,
     /// The type of each column, by its id.
     pub(crate) types: Vec<Type>,
@@ -83,8 +81,7 @@ pub(crate) enum Op {
     Set(Set),
     /// The rows that the last round of a recursion has added.
     Working(Vec<ColumnId>),
-    /// Each pair is a column here, and that of the shared plan. `outer` has what that plan needs
-    /// from outside.
+    /// A CTE reference: pairs of (local column, CTE column). `outer` has its correlated columns.
     Shared {
         index: usize,
         columns: Vec<(ColumnId, ColumnId)>,
@@ -92,13 +89,13 @@ pub(crate) enum Op {
     },
 }
 
-/// Reads a table, and does what can be done to one record at a time.
+/// A table scan with its pushed-down per-record steps.
 #[derive(Debug)]
 pub(crate) struct Read {
     pub(crate) scan: Scan,
     /// The ids of the scan's columns.
     pub(crate) columns: Vec<ColumnId>,
-    /// Counts the records.
+    /// The column that numbers the records.
     pub(crate) sequence: ColumnId,
     pub(crate) is_tombstone: ColumnId,
     pub(crate) steps: Vec<Step>,
@@ -140,12 +137,12 @@ pub(crate) struct WindowCall {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum WindowFunction {
-    /// One that only counts or picks rows, by its name in SQLite.
+    /// A ranking or value window function, by its SQLite name.
     Positional(&'static str),
     Aggregate(Aggregate),
 }
 
-/// An offset is a number as SQLite reads it.
+/// A window frame, with offsets as SQLite number literals.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct WindowFrame {
     pub(crate) unit: FrameUnit,
@@ -187,7 +184,7 @@ impl Read {
         self.columns.iter().copied().chain([self.sequence, self.is_tombstone]).chain(computed).collect()
     }
 
-    /// Returns whether the records come in this order by themselves.
+    /// Whether the scan already yields this order.
     pub(crate) fn is_in(&self, order: &[SortKey]) -> bool {
         order.first().is_none_or(|first| *first == SortKey::ascending(self.sequence))
     }
@@ -230,7 +227,7 @@ impl Plan {
         })
     }
 
-    /// The columns of its rows.
+    /// The plan's output columns.
     pub(crate) fn provided(&self) -> Columns {
         let mut columns: Columns = self.op.produced().into_iter().collect();
         match &self.op {
@@ -241,13 +238,13 @@ impl Plan {
         columns
     }
 
-    /// The columns that it takes from a query around it.
+    /// The correlated columns, which come from an enclosing query.
     pub(crate) fn outer(&self) -> Columns {
         let produced: Columns = self.walk().flat_map(|plan| plan.op.produced()).collect();
         self.walk().flat_map(|plan| plan.op.used()).filter(|column| !produced.contains(column)).collect()
     }
 
-    /// Returns whether it reads the last round of a recursion that goes on around it.
+    /// Whether it reads the working table of an enclosing recursive CTE.
     pub(crate) fn is_working(&self) -> bool {
         match &self.op {
             Op::Working(_) => true,
@@ -271,7 +268,7 @@ impl Op {
         }
     }
 
-    /// Its expressions, but for those of a `Read`, which use nothing from elsewhere.
+    /// The operator's expressions, except a `Read`'s, which are self-contained.
     pub(crate) fn expressions(&self) -> Vec<&Expr> {
         match self {
             Op::Values { rows, .. } => rows.iter().flatten().collect(),

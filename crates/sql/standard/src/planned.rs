@@ -13,7 +13,7 @@ use crate::run::run;
 use crate::tables::{Host, Scan, Table};
 
 pub struct Planned {
-    /// The columns of the result, whose names differ.
+    /// The result columns, with unique names.
     pub schema: LogicalSchema,
     /// Whether the query has a `*`, and so would see a column that its tables lack.
     pub has_star: bool,
@@ -29,7 +29,7 @@ pub fn plan(query: &Query, tables: &[Table], settings: &Settings) -> Result<Plan
 }
 
 impl Planned {
-    /// The readings that a run begins.
+    /// The table scans that running the query performs.
     pub fn scans(&self) -> Vec<Scan> {
         self.scans.clone()
     }

@@ -1,10 +1,10 @@
-//! Why a query has no plan.
+//! The error for a query that cannot be planned.
 
 use ottla_sql_language::SqlError;
 
 #[derive(Debug)]
 pub struct Refusal {
     pub error: SqlError,
-    /// Whether the cause is a column or field that the tables lack, and that wider ones might have.
+    /// Whether the cause is an unknown column or field, which a larger sample might reveal.
     pub lacks_name: bool,
 }

@@ -1,4 +1,4 @@
-//! What the engine needs from its caller: the columns of tables, their rows, and a place for results.
+//! The engine's interface to its caller: table schemas, scans and result rows.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -26,28 +26,27 @@ pub struct TableColumn {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It tells the rows of a table apart, as the bounds of a key's window do too.
+    /// Part of the primary key, as window bounds are too.
     Key,
     Value,
-    /// `*` leaves it out.
+    /// A pseudo-column, which `*` omits.
     Pseudo,
 }
 
-/// One reading of a table. The engine checks every condition itself, so the bounds only save work.
+/// A table scan. The bounds are only hints: the engine checks every condition itself.
 #[derive(Clone, Debug)]
 pub struct Scan {
     /// The position among the tables that the query was planned with.
     pub table: usize,
     /// The positions of the columns that it needs.
     pub columns: Vec<usize>,
-    /// The values of ROWTIME that can pass.
+    /// The range of ROWTIME that can match.
     pub times: RangeInclusive<i64>,
     pub offsets: RangeInclusive<i64>,
     /// `None` stands for all.
     pub partitions: Option<BTreeSet<i32>>,
 }
 
-/// What a record is to its table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
     Row,
@@ -57,17 +56,15 @@ pub enum Entry {
 
 /// Reads the tables and takes the result. An error ends the query, which returns it unchanged.
 pub trait Host {
-    /// Begins a reading, and gives up the one before. All readings of a table must give the same
-    /// records in the same order, as far as their bounds allow.
+    /// Starts a scan, abandoning the last. Scans of a table must agree on records and order.
     fn begin(&mut self, scan: &Scan) -> anyhow::Result<()>;
 
-    /// Replaces the contents of `row` with the scan's columns of the next record. It returns `None`
-    /// at the end.
+    /// Reads the next record's columns into `row`. Returns `None` at the end.
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>>;
 
     /// Takes a row of the result, and returns whether it wants another.
     fn emit(&mut self, row: Row) -> anyhow::Result<bool>;
 
-    /// Hears why a value became NULL. If `is_of_record`, the cause is the record that `next` gave last.
+    /// Reports why a value became NULL. `is_of_record` means that the last record caused it.
     fn report(&mut self, message: &str, is_of_record: bool);
 }

@@ -1,4 +1,4 @@
-//! The types of expressions. They are those of the stream plan, and three more.
+//! The types of ad-hoc expressions: those of streaming queries, plus three more.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,9 +13,8 @@ pub enum Type {
     Integer,
     BigInt,
     Double,
-    /// A value is exact, and may have more places than `scale`, as a quotient does. It is printed with
-    /// at least `scale` places, and without zeros after those. The scale that a `BigDecimal` has itself
-    /// means nothing.
+    /// An exact number. `scale` is only the minimum number of places printed; a value may have
+    /// more. The `BigDecimal`'s own scale is ignored.
     Decimal {
         precision: u32,
         scale: u32,

@@ -1,4 +1,4 @@
-//! Plans a query without EMIT, and runs it until its guessed columns hold.
+//! Plans and runs a query without EMIT, restarting it until the inferred columns are stable.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub(crate) fn answer(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
     loop {
         let planned = plan_widely(run, &query, &mut tables, &mentions)?;
         let mut attempt = Attempt::new(run, &mut tables, &planned, &mentions.interest, &mut checks_ahead)?;
-        // They go before the rows, because the user may not wait for the end.
+        // Print warnings before the rows, because the user may not wait for the end.
         let told = mixtures(&attempt, &mentions);
         told.iter().try_for_each(|warning| attempt.output.warn(warning.clone()))?;
         let outcome = planned.run(&mut attempt, &limits);
@@ -56,7 +56,7 @@ fn tell_of_open_transactions(run: &Run<'_>, tables: &[Table]) -> anyhow::Result<
     Ok(())
 }
 
-/// Plans a query, after a further look for the columns that the samples lack or have only as NULL.
+/// Plans a query, first searching more records for columns that are missing or all NULL.
 fn plan_widely(run: &Run<'_>, query: &Query, tables: &mut [Table], mentions: &Mentions) -> anyhow::Result<Planned> {
     let interest = &mentions.interest;
     'guess: loop {
@@ -88,7 +88,7 @@ fn mixtures(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
     attempt.tables().iter().filter_map(Table::offer).flat_map(|offer| offer.mixtures(mentions)).collect()
 }
 
-/// A fraction in a record that was not read would make a column DOUBLE, and so change every quotient.
+/// Warns about integer division: an unread fraction would make the column DOUBLE.
 fn doubts_about_quotients(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
     let warning = |offer: &Offer| {
         format!(

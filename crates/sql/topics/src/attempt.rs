@@ -1,7 +1,6 @@
-//! Feeds the engine with records, and takes its rows, for one plan of a query.
+//! One execution of a query plan: feeds records to the engine and collects its rows.
 //!
-//! A record that does not fit the guessed columns widens them, and ends the attempt, unless rows
-//! have been shown by then.
+//! A record that widens the inferred columns ends the attempt, unless rows were already shown.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -21,8 +20,7 @@ use crate::reading::Reading;
 use crate::run::Run;
 use crate::table::{Table, Until};
 
-/// Before it shows rows, a query compares its guess with the records that it has yet to read, if
-/// they are no more than these. More would keep the first row waiting for seconds.
+/// Limits on checking unread records against the inferred schema, which delays the first row.
 const MAX_CHECKED_RECORDS: u64 = 1_000_000;
 const MAX_CHECKED_BYTES: usize = 256 << 20;
 
@@ -53,7 +51,6 @@ impl Task {
     }
 }
 
-/// What an attempt keeps of a table between its scans.
 struct Watch {
     layout: Layout,
     omissions: Omissions,
@@ -69,7 +66,7 @@ struct Scanning<'a> {
     decoder: Decoder,
     times: RangeInclusive<i64>,
     has_guessed_schemas: bool,
-    /// Whether the reading stands at the record that the engine got last.
+    /// Whether the reader is positioned at the record last passed to the engine.
     has_record: bool,
 }
 
@@ -80,7 +77,7 @@ pub(crate) struct Attempt<'a> {
     interest: Interest,
     tasks: Vec<Task>,
     scanning: Option<Scanning<'a>>,
-    /// Whether the guesses should be checked before rows are shown. That happens once at most.
+    /// Whether to verify the inferred schemas before showing rows. Done at most once.
     checks_ahead: &'a mut bool,
     pub(crate) output: Output<'a>,
 }
@@ -157,7 +154,7 @@ impl<'a> Attempt<'a> {
         Err(StartAgain.into())
     }
 
-    /// Deals with a record that is not a plain row, or has a schema. Returns what the engine gets of it.
+    /// Handles a record that is not a plain row or has a schema. Returns its entry, if any.
     fn examine(&mut self, verdict: Verdict) -> anyhow::Result<Option<Entry>> {
         let Some(Scanning { task, table, reading, decoder, has_guessed_schemas, .. }) = &mut self.scanning else { return Ok(None) };
         let (record, mut news, output) = (reading.current(), decoder.take_news(), &mut self.output);
@@ -165,7 +162,7 @@ impl<'a> Attempt<'a> {
         let is_told = watch.has_warned_of_member && news.member.is_some() && !matches!(verdict, Verdict::Unreadable(_));
         let is_wider = !is_told && table.widen(news.parts, &record, run);
         if is_wider && output.is_held() {
-            // A look ahead that grows with the wasted work keeps the number of new starts small.
+            // Scale the look-ahead with the wasted work, to keep restarts few.
             let until = Until::Records(reading.count.saturating_mul(4).max(SMALL_TOPIC));
             table.look(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
             return Err(StartAgain.into());
@@ -192,7 +189,7 @@ impl<'a> Attempt<'a> {
         Ok(None)
     }
 
-    /// Shows what there is, and waits for records. Returns false at the end of the scan.
+    /// Flushes output and waits for records. Returns false at the end of the scan.
     fn fetch(&mut self) -> anyhow::Result<bool> {
         self.output.warn_for_registry()?;
         self.output.flush()?;

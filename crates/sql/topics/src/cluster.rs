@@ -1,4 +1,4 @@
-//! Asks the brokers for offsets, and points a consumer without a group at them.
+//! Lists partition offsets, and positions a groupless consumer at them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,12 +11,12 @@ use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
 use crate::confinement::Confinement;
 
 pub(crate) const POLL: Duration = Duration::from_millis(100);
-/// A look for new partitions keeps records waiting for no longer than this.
+/// The timeout of a check for new partitions, which delays records.
 const LOOK: Duration = Duration::from_secs(1);
 
 pub(crate) type Spans = BTreeMap<TopicPartition, Range<i64>>;
 
-/// Returns the number of offsets, which no number of records exceeds.
+/// Returns the number of offsets, an upper bound on the record count.
 pub(crate) fn size_of_spans(spans: &Spans) -> u64 {
     spans.values().map(|span| u64::try_from(span.end.saturating_sub(span.start)).unwrap_or(0)).fold(0, u64::saturating_add)
 }
@@ -25,7 +25,7 @@ pub(crate) fn size_of_spans(spans: &Spans) -> u64 {
 #[derive(Clone)]
 pub(crate) struct Snapshot {
     pub(crate) spans: Spans,
-    /// At most so many records wait behind open transactions.
+    /// An upper bound on the records blocked behind open transactions.
     pub(crate) held_up: i64,
 }
 
@@ -40,7 +40,7 @@ impl Cluster {
         let count = self.admin.cluster().topic(topic, AutoCreate::Never).await?.partitions.len();
         let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(topic, partition)).collect();
         let starts = self.offsets(&partitions, OffsetSpec::Earliest, IsolationLevel::ReadCommitted).await?;
-        // In this order, a record that comes between the two answers does not count as held up.
+        // Get the high watermark first, so that a concurrent write does not count as blocked.
         let written = self.offsets(&partitions, OffsetSpec::Latest, IsolationLevel::ReadUncommitted).await?;
         let ends = self.offsets(&partitions, OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
         let held_up = written.values().zip(ends.values()).map(|(written, end)| written.saturating_sub(*end).max(0)).sum();
@@ -86,11 +86,11 @@ impl Cluster {
         self.assign(spans.iter().map(|(partition, span)| (partition.clone(), span.end)).collect())
     }
 
-    /// Adds the partitions that the followed topics have got, and follows those from their starts.
+    /// Assigns newly added partitions, from their beginning.
     pub(crate) async fn follow_new(&self, spans: &mut Spans) -> anyhow::Result<()> {
         let mut topics: Vec<String> = spans.keys().map(|partition| partition.topic.to_string()).collect();
         topics.dedup();
-        // The next look may find the brokers again.
+        // Ignore a timeout; the next check retries.
         let Ok(described) = tokio::time::timeout(LOOK, self.admin.describe_topics(&topics)).await else { return Ok(()) };
         let mut starts = Vec::new();
         for (topic, description) in described {

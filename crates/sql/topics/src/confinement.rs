@@ -1,4 +1,4 @@
-//! What holds for the queries of a process that runs them for others.
+//! Restrictions on queries that a server runs on behalf of users.
 
 use std::fmt;
 use std::fs::File;
@@ -6,17 +6,17 @@ use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
 
-/// Takes a record's topic, key and value, and returns what replaces the key and the value, if anything.
+/// Maps a record's (topic, key, value) to a masked key and value, or to `None` to keep it.
 pub type Mask = Box<dyn Fn(&str, &[u8], &[u8]) -> Option<[Option<Bytes>; 2]> + Send + Sync>;
 
 #[derive(Default)]
 pub struct Confinement {
-    /// A query, and the guess of its columns, see a record only after this.
+    /// Applied to every record before the query or schema inference sees it.
     pub mask: Option<Mask>,
-    /// A query that writes more to its temporary files ends with [`DiskLimit`]. Only Linux counts that.
+    /// The limit on temporary file writes; see [`DiskLimit`]. Enforced only on Linux.
     pub max_written_bytes: Option<u64>,
-    /// Whether the first rows wait however long the query takes, so that it can always start again
-    /// with wider columns. That suits a small `row_limit`.
+    /// Whether the first rows are held without a time limit, so that the query can always restart
+    /// with wider columns. Suits a small `row_limit`.
     pub holds_rows: bool,
 }
 
@@ -26,7 +26,7 @@ impl Confinement {
     }
 }
 
-/// A query has written more than so many bytes.
+/// The error for a query that wrote more than this many bytes.
 #[derive(Debug)]
 pub struct DiskLimit(pub(crate) u64);
 
@@ -38,8 +38,7 @@ impl fmt::Display for DiskLimit {
 
 impl std::error::Error for DiskLimit {}
 
-/// The kernel's count of what one thread has written. SQLite neither counts nor limits the files of
-/// its sorts.
+/// The kernel's per-thread write counter. SQLite does not count or limit its sort files.
 pub(crate) struct Writes(File);
 
 impl Writes {

@@ -11,7 +11,7 @@ use ottla_sql_language::{Column, Field, SqlType, is_system_column};
 
 use crate::reading::Record;
 
-/// A zero and the four bytes of the id.
+/// The magic byte and the schema id.
 const SCHEMA_ID_BYTES: usize = 5;
 
 pub(crate) struct Coverage {
@@ -19,7 +19,7 @@ pub(crate) struct Coverage {
     value: Option<Shape>,
 }
 
-/// What the columns take of a key or a value.
+/// The part of a key or value that the columns cover.
 struct Shape {
     sql_type: SqlType,
     /// How many bytes stand before the JSON.

@@ -1,4 +1,4 @@
-//! Turns a record into the columns of one scan, and notices what its guess should learn from it.
+//! Decodes records into a scan's columns, and detects changes to the inferred schema.
 //!
 //! A declared source is read as a server reads it, so a fault in any column skips the record. Of a
 //! guessed one, only the columns of the scan matter.
@@ -16,27 +16,25 @@ use crate::layout::Layout;
 use crate::reading::Record;
 use crate::run::Run;
 
-/// What a record is to its table.
 pub(crate) enum Verdict {
     Row,
     Tombstone,
     /// A stream's record has no value, or a table's no key.
     Empty,
-    /// Its TIMESTAMP column gives no time, for this reason.
+    /// The TIMESTAMP column is invalid, for this reason.
     Timeless(String),
     Unreadable(String),
 }
 
-/// What a record has that its guess lacks.
+/// Data in a record that the inferred schema does not cover.
 #[derive(Default)]
 pub(crate) struct News {
-    /// Whether the key has such a thing, and whether the value has.
+    /// Whether it is in the key, and in the value.
     pub(crate) parts: [bool; 2],
     /// A member that the columns leave out.
     pub(crate) member: Option<String>,
 }
 
-/// Where a column of the scan comes from.
 enum Pick {
     Key(usize),
     Value(usize),
@@ -44,7 +42,7 @@ enum Pick {
     Time,
     Partition,
     Offset,
-    /// The scan has it already at this position.
+    /// A duplicate of the scan's column at this index.
     Again(usize),
 }
 
@@ -68,7 +66,7 @@ pub(crate) struct Decoder {
     news: News,
 }
 
-/// The values that are not rows of a stream.
+/// Which blank values a stream skips.
 #[derive(Clone, Copy)]
 pub(crate) enum Blanks {
     None,
@@ -158,7 +156,7 @@ impl Decoder {
         take(&mut self.news)
     }
 
-    /// Replaces the contents of `row`, for a row and for a tombstone. It fails if no record could be read.
+    /// Decodes a row or tombstone into `row`. Fails only on errors that affect every record.
     pub(crate) fn read(&mut self, record: &Record<'_>, row: &mut Row) -> anyhow::Result<Verdict> {
         let value = record.value.filter(|value| !self.blanks.contain(value));
         let needed = if self.is_table { record.key } else { value };

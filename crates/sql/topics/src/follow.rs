@@ -1,4 +1,4 @@
-//! Passes the records of topics through a query with `EMIT CHANGES`, on the stream plan.
+//! Runs an `EMIT CHANGES` query on live topics, with the streaming engine.
 //!
 //! One task takes all partitions, so a join or a group sees them all. Tables are read first and
 //! whole, so a join sees their present rows. A record that does not fit the guessed columns widens
@@ -74,7 +74,6 @@ fn parse(run: &Run<'_>, text: &str) -> Result<Query, SqlError> {
     }
 }
 
-/// What an attempt keeps of a table.
 struct Watch {
     layout: Layout,
     blanks: Blanks,
@@ -93,7 +92,7 @@ struct Following<'a> {
     /// The size of `rows`.
     waiting_bytes: Arc<AtomicUsize>,
     incidents: mpsc::Receiver<Incident>,
-    /// The rows of a table, until the present end is reached.
+    /// A table's rows, buffered until the query has caught up.
     finals: Option<FinalRows>,
     output: Output<'a>,
 }

@@ -1,5 +1,4 @@
-//! The columns of a table at one moment, as a plan knows them. A guess that widens too late for a
-//! query must not change what that query decodes.
+//! A snapshot of a table's columns, so that later inference cannot affect a running plan.
 
 use std::sync::Arc;
 
@@ -45,7 +44,7 @@ impl Layout {
         self.guesses.iter().flatten().any(|guess| guess.spec.format.uses_registry())
     }
 
-    /// Returns a warning for each part of a record whose schema has a field that the guessed columns lack.
+    /// Warns about fields in a record's schemas that the inferred columns lack.
     pub(crate) fn omitted(&self, omissions: &mut Omissions, record: &Record<'_>, run: &Run<'_>) -> Vec<String> {
         let warning = |Guess { part, spec, columns, .. }: &Guess| {
             let field = omissions.find(record.topic, (*part, record.part(*part)?), spec, columns, run.registry()?)?;
@@ -58,7 +57,7 @@ impl Layout {
     }
 }
 
-/// A guess of JSON or text has a member for each column, which knows more than the column's type.
+/// Types the columns, preferring the more specific kinds inferred for JSON or text.
 fn typed<'a>(columns: impl Iterator<Item = &'a Column>, members: &[Member], role: Role) -> Vec<TableColumn> {
     let typed = |(place, column): (usize, &Column)| {
         let ty = members.get(place).map_or_else(|| Type::from(&column.sql_type), |member| type_of(&member.kind));

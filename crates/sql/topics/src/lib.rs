@@ -1,11 +1,10 @@
-//! Answers ad-hoc queries with topics as their tables. It knows no terminal.
+//! Runs ad-hoc SQL queries directly on topics, independently of any user interface.
 //!
-//! [`Topics`] takes the text of a query, and runs it on a `worker` thread, whose `output` reaches a
-//! [`Sink`]. Every step works with the query's `run`. `naming` finds the `table` for each name; a
-//! topic that nobody has declared is an `offer`, whose columns are guessed. `answer` plans the
-//! query, and each `attempt` feeds the engine with the records of a `reading`, through a `decoder`.
-//! A query with `EMIT CHANGES` runs on the stream plan in `follow`.
-//! Where a server runs too, its [`ServerCatalog`] tells who answers.
+//! [`Topics`] runs a query on a `worker` thread, whose `output` goes to a [`Sink`]; `run` holds its
+//! context. `naming` resolves each name to a `table`, and `inferred` infers the columns of
+//! undeclared topics. `answer` plans the query, and each `attempt` feeds it records from `reading`
+//! through `decoder`. `follow` runs `EMIT CHANGES` queries. [`ServerCatalog`] decides whether a
+//! local server should run a statement instead.
 //!
 //! Invariant: nothing here changes the cluster or the registry.
 //!

@@ -1,5 +1,4 @@
-//! How a query uses the names of its columns, as far as its words tell. In any doubt, a struct counts
-//! as used whole, and a column as used without a cast.
+//! A token-level analysis of how a query uses columns. In doubt, a use counts as whole and uncast.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +65,7 @@ fn excluded_names(words: &[Token<'_>]) -> Vec<String> {
     (2..words.len()).filter(is_start).flat_map(list).filter(|word| is_name(word)).map(|word| word.unquoted().to_uppercase()).collect()
 }
 
-/// Returns whether the name between these words is all that a cast takes.
+/// Whether the name between these tokens is the whole operand of a cast.
 fn is_cast(mut before: &[Token<'_>], after: &[Token<'_>]) -> bool {
     while let [rest @ .., base, step] = before
         && is_name(base)

@@ -1,4 +1,4 @@
-//! Offers a topic as a stream, with the columns that the registry or a sample of its records shows.
+//! Exposes an undeclared topic as a stream, with columns inferred from the registry or a sample.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,27 +15,27 @@ use crate::mentions::Mentions;
 use crate::reading::Record;
 use crate::run::Run;
 
-/// So many records are taken from the start of a topic, and as many from its end.
+/// The number of records sampled at each end of a topic.
 const SAMPLE: i64 = 500;
 const SAMPLE_BYTES: usize = 32 << 20;
-/// The records between the ends are taken too, up to these limits.
+/// A topic within these limits is sampled in full.
 pub(crate) const SMALL_TOPIC: u64 = 20_000;
 const SMALL_TOPIC_BYTES: usize = 8 << 20;
-/// The advice for lines of CSV lists so many columns.
+/// The maximum number of columns in the CREATE STREAM that is suggested for CSV.
 const MAX_ADVISED_COLUMNS: usize = 100;
 
 const PARTS: [Part; 2] = [Part::Key, Part::Value];
 
-/// A topic, and what its records have shown so far. Each pair has the key first.
+/// A topic with its inferred schema. Each pair is (key, value).
 pub(crate) struct Offer {
     pub(crate) source: Arc<Source>,
     pub(crate) guesses: [Guess; 2],
-    /// Whether the sample has had every record.
+    /// Whether the sample covers every record.
     pub(crate) is_whole: bool,
     samples: [Sample; 2],
     /// Whether a sample has grown since its guess.
     has_grown: [bool; 2],
-    /// The guess of the key, before its columns have made way for the value's.
+    /// The inferred key, before conflicts with value columns were resolved.
     own_key: Guess,
 }
 
@@ -63,7 +63,7 @@ impl Offer {
         Ok(Offer { source, guesses, is_whole: has_ends && has_middle, samples, has_grown: [false; 2], own_key: key })
     }
 
-    /// Adds a part of a record to the sample, unless it is odd. Returns whether it has.
+    /// Adds a record's key or value to the sample. Returns false for an outlier.
     pub(crate) fn learn(&mut self, part: Part, record: &Record<'_>) -> bool {
         let index = usize::from(part == Part::Value);
         let Some(bytes) = record.part(part).filter(|bytes| !self.guesses[index].is_odd(bytes)) else { return false };
@@ -72,7 +72,7 @@ impl Offer {
         true
     }
 
-    /// Guesses from all that it has learnt, and returns whether the columns have changed.
+    /// Infers the schema again, and returns whether the columns changed.
     pub(crate) fn guess_again(&mut self, registry: Option<&dyn SchemaRegistry>) -> SqlResult<bool> {
         let (topic, [key_has_grown, value_has_grown]) = (&self.source.topic, std::mem::take(&mut self.has_grown));
         if !key_has_grown && !value_has_grown {
@@ -113,7 +113,7 @@ impl Offer {
             .any(|(_, kind)| matches!(kind, Kind::Unknown) || matches!(kind, Kind::Struct(members) if members.is_empty()))
     }
 
-    /// Returns a warning for each text that the query may take for a number or a time.
+    /// Warns about string columns that partly hold numbers or times.
     pub(crate) fn mixtures(&self, mentions: &Mentions) -> Vec<String> {
         let warning = |(name, kind): (&Name, &Kind)| {
             let (has, sql_type) = match kind {
@@ -131,12 +131,12 @@ impl Offer {
         named.filter(|(name, _)| mentions.uncast.contains(&name.to_uppercase())).filter_map(warning).collect()
     }
 
-    /// Returns whether a query uses a column or field without a cast that has only had integers.
+    /// Whether the query uses, without a cast, a column seen only with integers.
     pub(crate) fn has_integers(&self, mentions: &Mentions) -> bool {
         self.named(&mentions.interest).iter().any(|(name, kind)| **kind == Kind::BigInt && mentions.uncast.contains(&name.to_uppercase()))
     }
 
-    /// Returns a warning for each field that cannot be a column, because SQL keeps its name for itself.
+    /// Warns about fields that cannot be columns because their names are reserved.
     pub(crate) fn hidden_fields(&self, registry: Option<&dyn SchemaRegistry>) -> Vec<String> {
         let Source { topic, value_format, .. } = &*self.source;
         let mut names: Vec<String> = match registry.filter(|_| value_format.format.uses_registry()) {
@@ -151,7 +151,7 @@ impl Offer {
         names.iter().map(|name| format!("the field {name} of {topic} is left out, because SQL has a column of that name")).collect()
     }
 
-    /// Returns how to get columns, if the values look like lines of CSV.
+    /// Suggests a CREATE STREAM statement if the values look like CSV.
     pub(crate) fn hint(&self) -> Option<String> {
         let (delimiter, count) = self.samples[1].delimiter().filter(|(_, count)| *count <= MAX_ADVISED_COLUMNS)?;
         let columns: Vec<String> = (1..=count).map(|number| format!("C{number} STRING")).collect();
@@ -168,7 +168,7 @@ impl Offer {
         ))
     }
 
-    /// Returns the lines that follow the refusal of a query.
+    /// Returns the lines that are appended to a query's error.
     pub(crate) fn explanation(&self) -> String {
         let columns = self.source.schema.columns.iter();
         let columns: Vec<String> =
@@ -188,7 +188,7 @@ impl Offer {
     }
 }
 
-/// Adds records to the samples until they have had a value and `max_bytes`. Returns whether it has added all.
+/// Samples records until it has a value and `max_bytes`. Returns whether it read them all.
 fn take(run: &Run<'_>, spans: &Spans, max_bytes: usize, samples: &mut [Sample; 2]) -> anyhow::Result<bool> {
     let (mut reading, mut bytes) = (run.read(spans, false)?, 0);
     while let Some(record) = reading.next()? {

@@ -1,5 +1,4 @@
-//! The rows and warnings of one attempt at a query. The first are held back, so that it can start
-//! again unseen.
+//! The rows and warnings of one query attempt. The first are buffered, so that it can restart.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -20,9 +19,9 @@ const HELD_FOR: Duration = Duration::from_secs(1);
 /// After that, they reach the sink in batches of at most this size.
 const BATCH_ROWS: usize = 1_000;
 const BATCH_BYTES: usize = 1 << 20;
-/// So many failures of each kind are shown, and the others only counted.
+/// The number of errors of each kind that are shown. The rest are only counted.
 const SHOWN: u64 = 3;
-/// So many skipped records are remembered, so that a second scan does not count them again.
+/// The limit on skipped records that are tracked, so that a second scan does not recount them.
 const MAX_REMEMBERED: usize = 100_000;
 
 pub(crate) struct Output<'a> {
@@ -69,7 +68,6 @@ impl<'a> Output<'a> {
         self.left > 0
     }
 
-    /// Returns whether so much is held that it must be released.
     pub(crate) fn is_full(&self) -> bool {
         self.is_held() && (self.rows.len() >= HELD_ROWS || self.bytes >= HELD_BYTES)
     }
@@ -121,7 +119,7 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    /// Passes on what the registry has to say about the schemas of the records so far.
+    /// Forwards the registry's schema warnings.
     pub(crate) fn warn_for_registry(&mut self) -> anyhow::Result<()> {
         self.run.registry().map(|registry| registry.notices()).unwrap_or_default().into_iter().try_for_each(|notice| self.warn(notice))
     }
@@ -143,7 +141,6 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Returns whether this record has not been skipped before.
     pub(crate) fn is_first_skip(&mut self, table: &Table, record: &Record<'_>) -> bool {
         self.skipped.len() >= MAX_REMEMBERED || self.skipped.insert((table.source().name.clone(), record.partition, record.offset))
     }
@@ -152,7 +149,7 @@ impl<'a> Output<'a> {
         self.empty += 1;
     }
 
-    /// `wider` is the table, if its guess has changed so as to hold the record.
+    /// Reports a skipped record. `wider` is its table, if the inferred schema was widened for it.
     pub(crate) fn skip_unreadable(&mut self, record: &Record<'_>, message: &str, wider: Option<&Table>) -> anyhow::Result<()> {
         self.unreadable += 1;
         if self.unreadable > SHOWN {

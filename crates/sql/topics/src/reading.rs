@@ -1,5 +1,5 @@
-//! Gives the records of several partitions in the order of their timestamps, so that a result does
-//! not depend on which broker answers first. It allocates nothing for a record without headers.
+//! Merges partitions in timestamp order, so that results do not depend on fetch timing. Records
+//! without headers need no allocation.
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, POLL, Spans, size_of_spans};
 use crate::confinement::Confinement;
 use crate::worker::{Progress, Worker};
 
-/// A partition with so many bytes of waiting records is not fetched, until the others have caught up in time.
+/// A partition is paused at this many buffered bytes, until the others catch up.
 const MAX_WAITING_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy)]
@@ -74,7 +74,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// A record whose key and value stand in the bytes of its lane.
+/// A buffered record, whose key and value are in its partition's byte buffer.
 #[derive(Default)]
 struct Slot {
     offset: i64,
@@ -124,19 +124,19 @@ impl Lane {
     }
 }
 
-/// Only one reading of a cluster can go on at a time.
+/// A merged scan of partitions. Only one can be active, because scans share the consumer.
 pub(crate) struct Reading<'a> {
     cluster: &'a Cluster,
     worker: &'a Worker,
     keeps_headers: bool,
-    /// In the order of their partitions.
+    /// Sorted by partition.
     lanes: Vec<Lane>,
-    /// The time of each lane's first record. It is empty while a lane may get an older one.
+    /// Each partition's first timestamp. Empty while an older record may still arrive.
     heads: BinaryHeap<Reverse<(i64, usize)>>,
-    /// The lane of the current record, and where its bytes begin.
+    /// The current record: its partition buffer, byte position and metadata.
     current: (usize, usize, Slot),
     total: u64,
-    /// How many records it has given.
+    /// The number of records returned so far.
     pub(crate) count: u64,
 }
 
@@ -217,7 +217,6 @@ impl<'a> Reading<'a> {
         self.lanes.iter().all(|lane| lane.waiting.is_empty() && lane.is_fetched())
     }
 
-    /// Returns the next record, and `None` at the end.
     pub(crate) fn next(&mut self) -> anyhow::Result<Option<Record<'_>>> {
         Ok((self.advance() || self.fetch()? && self.advance()).then(|| self.current()))
     }
@@ -225,7 +224,7 @@ impl<'a> Reading<'a> {
     async fn fill(&mut self) -> anyhow::Result<()> {
         // It counts polls and not the time, because a sink that blocks also holds up the fetches.
         let (mut idle, limit) = (Duration::ZERO, self.cluster.admin.cluster().call_timeout());
-        // A lane that has run empty may still be paused.
+        // A partition with a drained buffer may still be paused.
         self.note_positions().await?;
         while self.lanes.iter().any(Lane::is_stalled) {
             let (lanes, keeps_headers, mut index) = (&mut self.lanes, self.keeps_headers, 0);

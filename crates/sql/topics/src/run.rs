@@ -1,4 +1,4 @@
-//! What a query works with while it runs: the cluster, the registry, its thread and its settings.
+//! The context of a running query: the cluster, the registry, its thread and its settings.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(crate) struct Shared {
     pub(crate) cluster: Cluster,
     pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
     pub(crate) max_bytes: usize,
-    /// A query's thread holds it, and may outlive the query's future for a moment.
+    /// Serializes queries. A query's thread holds it, and may briefly outlive its future.
     pub(crate) turn: Arc<Mutex<()>>,
 }
 
@@ -28,7 +28,7 @@ impl Shared {
     }
 }
 
-/// What one query works with, on its thread.
+/// The context of one query.
 pub(crate) struct Run<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) worker: &'a Worker,
@@ -51,7 +51,7 @@ impl<'a> Run<'a> {
         self.shared.max_bytes
     }
 
-    /// Begins a reading, and gives up the one before.
+    /// Starts a scan, abandoning the previous one.
     pub(crate) fn read(&self, spans: &Spans, keeps_headers: bool) -> anyhow::Result<Reading<'a>> {
         Reading::new(self.cluster(), self.worker, spans, keeps_headers)
     }

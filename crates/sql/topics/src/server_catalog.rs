@@ -1,6 +1,6 @@
-//! Decides whether a server or the topics answer a statement, for a user who has chosen neither.
+//! Decides whether a statement goes to an auto-detected server or directly to the topics.
 //!
-//! A name that the server knows always means its stream or table, and in any doubt the server answers.
+//! The server gets any statement that names one of its sources, and all doubtful cases.
 
 use ottla_java::json::Json;
 use ottla_sql_language::Name;
@@ -26,21 +26,19 @@ impl ServerCatalog {
         ServerCatalog { cluster_id: text(&info["KsqlServerInfo"]["kafkaClusterId"]), descriptions }
     }
 
-    /// Returns whether a query or a `DESCRIBE` has sources, and the server none of them. Unless so,
-    /// [`ServerCatalog::leaves_to`] is false, and nobody needs to connect to the brokers for it.
+    /// Whether the statement has sources, all unknown to the server. This is a precondition of
+    /// [`ServerCatalog::leaves_to`] that needs no broker connection.
     pub fn knows_no_source_of(&self, statement: &str) -> bool {
         let is_known = |name: &Name| self.descriptions.iter().any(|known| text(&known["name"]).eq_ignore_ascii_case(name));
         sources_in(statement).is_some_and(|names| !names.is_empty() && !names.iter().any(is_known))
     }
 
-    /// Returns whether a statement names only topics. So starting a server breaks no query that
-    /// worked before.
+    /// Whether a statement names only topics, and so runs directly as it would without a server.
     pub async fn leaves_to(&self, topics: &Topics, statement: &str) -> bool {
         self.knows_no_source_of(statement) && self.has_sources(topics, &sources_in(statement).unwrap_or_default()).await
     }
 
-    /// Gives the server's columns to the topics, for a query that the server has refused. Returns
-    /// whether they can answer in its place.
+    /// Declares the server's sources locally. Returns whether its rejected query can run there.
     pub async fn stand_in(&self, topics: &mut Topics, statement: &str) -> bool {
         let Some(names) = sources_in(statement).filter(|_| is_ad_hoc(statement)) else { return false };
         stand_in::declare(topics, &names, &self.descriptions).await && self.has_sources(topics, &names).await

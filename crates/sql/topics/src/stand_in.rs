@@ -1,5 +1,4 @@
-//! Declares a server's streams and tables for the topics, so that they can answer a query which
-//! that server refuses.
+//! Redeclares a server's sources locally, to run a query that the server rejects.
 
 use ottla_java::json::Json;
 use ottla_sql::{Properties, Source};
@@ -10,14 +9,14 @@ use ottla_wire::internal::SharedSort;
 
 use crate::topics::Topics;
 
-/// What a derived source may have in its statement or inherit, although its description does not show it.
+/// The properties of a derived source that DESCRIBE does not show.
 const UNDESCRIBED: [&str; 6] =
     ["WRAP_SINGLE_VALUE", "KEY_SCHEMA_ID", "VALUE_SCHEMA_ID", "KEY_SCHEMA_FULL_NAME", "VALUE_SCHEMA_FULL_NAME", "TIMESTAMP_FORMAT"];
 
-/// A derived source may inherit its delimiter or its way to write NULL, and no schema tells of either.
+/// Formats whose inherited delimiter or NULL encoding cannot be recovered from a schema.
 const FORMATS_WITH_OPTIONS: [&str; 2] = ["DELIMITED", "PROTOBUF_NOSR"];
 
-/// These say nothing about the records, and the topic may differ from them by now.
+/// Topic settings, which do not affect decoding and may be stale.
 const OF_THE_TOPIC: [&str; 4] = ["CLEANUP_POLICY", "PARTITIONS", "REPLICAS", "RETENTION_MS"];
 
 /// Declares each of the `names` that is among the server's `descriptions`. Returns false unless it

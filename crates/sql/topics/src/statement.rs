@@ -1,4 +1,4 @@
-//! What a statement tells before it is planned.
+//! Inspects and normalizes a statement's text before planning.
 
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::lexer::{Token, TokenKind, tokens};
@@ -27,8 +27,8 @@ pub fn source_words(statement: &str) -> Vec<std::ops::Range<usize>> {
     (1..words.len()).filter(names_source).map(range).collect()
 }
 
-/// Makes a name of each topic with dots or hyphens, for ksqlDB's grammar. A source cannot have a dot in
-/// its name, so it gets an underscore, which Kafka does not tell apart from a dot either.
+/// Quotes topic names with dots or hyphens for ksqlDB's grammar. Dots become underscores, which is
+/// safe because Kafka treats the two as colliding.
 pub fn with_quoted_topics(statement: &str) -> String {
     let mut statement = statement.to_owned();
     for range in source_words(&statement).into_iter().rev() {
@@ -47,12 +47,12 @@ pub fn terminated(statement: &str) -> String {
     format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)])
 }
 
-/// Returns a statement as the topics take it. The grammar of ad-hoc queries reads their names itself.
+/// Normalizes a statement for direct execution. Ad-hoc queries need no topic quoting.
 pub fn for_topics(statement: &str) -> String {
     if is_ad_hoc(statement) { terminated(statement) } else { with_quoted_topics(&terminated(statement)) }
 }
 
-/// Takes any name for that of a type, because a statement before the query may create it.
+/// Accepts any type name, because an earlier statement may create it.
 pub struct AnyType;
 
 impl TypeRegistry for AnyType {

@@ -1,4 +1,4 @@
-//! A topic as a table of one query: the offsets of each scan, and further looks at its records.
+//! A topic as a table of one query: the offsets to scan, and further schema sampling.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::offer::Offer;
 use crate::reading::{Reading, Record};
 use crate::run::Run;
 
-/// After so many records that did not fit, the columns stay as they are.
+/// The maximum number of times that the inferred columns are revised.
 const MAX_GUESSES: usize = 50;
 
 pub(crate) enum Columns {
@@ -32,9 +32,9 @@ pub(crate) struct Table {
     guesses: usize,
 }
 
-/// Where a look at records ends, if the records do not end first.
+/// When to stop sampling, unless the records end first.
 pub(crate) enum Until {
-    /// The guess has changed, and so many records have been read.
+    /// Once the schema has changed and this many records have been read.
     Change(u64),
     Records(u64),
     Bytes(usize),
@@ -69,8 +69,7 @@ impl Table {
         self.offer().is_some_and(|offer| !offer.is_whole && !offer.source.value_format.format.uses_registry())
     }
 
-    /// Returns the offsets that a scan must read. Timestamps need not ascend, so an upper bound on
-    /// them ends nothing.
+    /// Returns the offsets to scan. Timestamps may be out of order, so their upper bound is unused.
     pub(crate) fn spans_of(&self, scan: &Scan, run: &Run<'_>) -> anyhow::Result<Spans> {
         let mut spans = self.snapshot.spans.clone();
         // Any record of a table may replace or delete a row within the bounds.
@@ -101,10 +100,9 @@ impl Table {
         offer.guess_again(run.registry()).unwrap_or(false)
     }
 
-    /// Reads the topic until a record changes a column that the query names. Returns
-    /// whether one has.
+    /// Reads the topic until a referenced column changes. Returns whether one did.
     pub(crate) fn search(&mut self, interest: &Interest, run: &Run<'_>) -> anyhow::Result<bool> {
-        // The registry has told all that the values can have.
+        // A registered schema already lists all value columns.
         if self.is_searched || !self.is_in_doubt() && !interest.names("ROWKEY") {
             return Ok(false);
         }
@@ -115,8 +113,7 @@ impl Table {
         Ok(has_changed)
     }
 
-    /// Widens the columns that a query names, and those of `scanned`, to the rest of a reading.
-    /// Returns whether they have changed.
+    /// Widens the named and `scanned` columns from further records. Returns whether they changed.
     pub(crate) fn look(
         &mut self,
         reading: &mut Reading<'_>,

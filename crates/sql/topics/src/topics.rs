@@ -21,7 +21,7 @@ use crate::run::{Run, Shared};
 use crate::statement::{is_ad_hoc, with_quoted_topics};
 use crate::worker::{self, Sink, Worker};
 
-/// How a query reads its topics, which no session can change.
+/// Consumer properties that a session cannot override.
 pub const READING: [(&str, &str); 2] = [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")];
 
 /// Completes the config of the consumer for [`Topics::new`].
@@ -29,7 +29,7 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
     let own = [
         ("enable.auto.commit", "false"),
         ("allow.auto.create.topics", "false"),
-        // A fetch at the end of a partition would hold up the next reading.
+        // A long poll at the end of a partition would delay the next scan.
         ("fetch.max.wait.ms", "50"),
     ];
     let config = own.into_iter().chain(READING).fold(builder, |builder, (key, value)| builder.flag(key, value)).build()?;
@@ -37,17 +37,16 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
     config.or_default("max.partition.fetch.bytes", "262144")
 }
 
-/// Clients, a registry, and the sources that have been declared. Its queries take turns, because
-/// they share one consumer.
+/// Clients, a registry and the declared sources. Queries share a consumer and run one at a time.
 pub struct Topics {
     shared: Arc<Shared>,
     engine: Engine,
 }
 
 pub struct Request<'a> {
-    /// With `EMIT CHANGES`, the place of an error refers to the text that [`with_quoted_topics`] makes.
+    /// With `EMIT CHANGES`, error spans refer to the output of [`with_quoted_topics`].
     pub text: &'a str,
-    /// Those of `SET`.
+    /// The session properties from `SET`.
     pub properties: &'a Properties,
     pub row_limit: Option<u64>,
 }
@@ -86,12 +85,12 @@ impl Topics {
         &self.shared.cluster.admin
     }
 
-    /// It knows the declared sources and types.
+    /// The engine that holds the declared sources and types.
     pub fn engine(&self) -> &Engine {
         &self.engine
     }
 
-    /// Returns the names of the topics in their order.
+    /// Returns the sorted topic names.
     pub async fn names(&self) -> anyhow::Result<Vec<String>> {
         self.shared.names().await
     }
@@ -123,8 +122,7 @@ impl Topics {
         Ok(())
     }
 
-    /// Returns the declared source of this name, or else the topic with its guessed columns. `text`
-    /// has the name as it was typed, unless the name has no place.
+    /// Describes a declared source, or else a topic. `text` is what the name's span refers to.
     pub async fn describe(&self, name: &Identifier, text: &str) -> anyhow::Result<Description> {
         if let Some(source) = self.engine.source(&name.name) {
             return Ok(Description { source: Arc::clone(source), hint: None });
@@ -137,8 +135,8 @@ impl Topics {
         self.run(&Properties::new(), None, describe, &mut Unheard).await
     }
 
-    /// Answers a query, and returns false if the result lacks records that could not be read. A
-    /// refusal is a [`SqlError`]. Dropping the future cancels the query.
+    /// Answers a query, and returns false if the result lacks records that could not be read. An
+    /// invalid query gives a [`SqlError`]. Dropping the future cancels the query.
     pub async fn answer(&self, request: Request<'_>, sink: &mut impl Sink) -> anyhow::Result<bool> {
         let text = request.text.to_owned();
         let query = move |run: &Run<'_>| if is_ad_hoc(&text) { answer(run, &text) } else { follow(run, &with_quoted_topics(&text)) };
@@ -176,7 +174,6 @@ fn futures_are_send<'a>(topics: &'a Topics, request: Request<'a>, name: &'a Iden
     (topics.answer(request, sink), topics.describe(name, ""), topics.names())
 }
 
-/// The sink of work that gives no rows.
 pub(crate) struct Unheard;
 
 impl Sink for Unheard {

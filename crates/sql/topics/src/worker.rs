@@ -1,9 +1,9 @@
-//! Runs a query on a thread of its own, and passes what it says to a sink on the caller's task.
+//! Runs a query on its own thread, and forwards its output to a sink on the caller's task.
 //!
 //! The engine blocks and recurses. Its thread polls the clients' futures itself, so that no record
 //! changes threads, while the caller's runtime drives their sockets and timers.
 //!
-//! Invariant: once the caller has dropped its future, the thread polls no other, so the runtime may end.
+//! Invariant: after the caller drops its future the thread stops polling, so the runtime may end.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -23,13 +23,13 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use crate::confinement::{DiskLimit, Writes};
 
 const STACK_BYTES: usize = 64 << 20;
-/// Progress is told only after this time, because it would only flicker during a short query.
+/// The delay before progress is shown, which avoids flicker for short queries.
 const PROGRESS_AFTER: Duration = Duration::from_millis(400);
 const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 
-/// Takes the answer to a query. An error ends the query.
+/// Receives a query's results. Returning an error ends the query.
 pub trait Sink {
-    /// It comes once, before the first row.
+    /// Called once, before the first row.
     fn begin(&mut self, schema: &LogicalSchema) -> anyhow::Result<()>;
 
     /// Only a query with `EMIT CHANGES` has tombstones.
@@ -40,22 +40,22 @@ pub trait Sink {
         Ok(())
     }
 
-    /// It comes after the last row of a query that has not failed. Only totals of warnings follow it.
+    /// Called after the last row of a successful query. Only warning totals follow.
     fn end(&mut self) -> anyhow::Result<()> {
         Ok(())
     }
 
-    /// Tells why the result may be wrong or incomplete.
+    /// Reports why the result may be wrong or incomplete.
     fn warn(&mut self, text: &str) -> anyhow::Result<()>;
 
-    /// Tells what a user may choose not to hear.
+    /// Reports an informational message, which the user may suppress.
     fn notice(&mut self, text: &str) -> anyhow::Result<()>;
 
-    /// It comes several times a second during a long query. `None` means that it reads no topic now.
+    /// Called several times a second during a long query. `None` while no topic is read.
     fn progress(&mut self, _progress: Option<&Progress>) {}
 }
 
-/// How far a reading has come, in offsets. A query may read a topic more than once.
+/// The progress of a scan, in offsets. A query may scan a topic more than once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub topic: Arc<str>,
@@ -84,7 +84,7 @@ fn cancelled() -> anyhow::Error {
     anyhow!("the query was cancelled")
 }
 
-/// The thread's way to the caller and its runtime.
+/// The query thread's handle to the caller and its runtime.
 pub(crate) struct Worker {
     runtime: Handle,
     shared: Arc<Shared>,
@@ -119,7 +119,6 @@ impl Worker {
     }
 }
 
-/// Cancels the thread's work when it is dropped.
 struct Leash(Arc<Shared>);
 
 impl Drop for Leash {
@@ -163,7 +162,7 @@ pub(crate) async fn run<T: Send + 'static>(job: Job<T>, max_written_bytes: Optio
                 None => return outcome.await.context("the query has ended without a result")?,
             },
         }
-        // Rows that are there already must not keep Ctrl-C from being heard, or the fetches waiting.
+        // Yield, so that a backlog of rows does not starve Ctrl-C handling or fetches.
         tokio::task::yield_now().await;
     }
 }

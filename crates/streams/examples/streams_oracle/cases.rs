@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::operators::{self, Operator};
 
-/// Java keeps versions only in RocksDB, which takes a hundred times as long as the other stores.
+/// Versioned stores are rare here: Java has them only in RocksDB, which is 100 times slower.
 const SEEDS_FOR_ONE_VERSIONED: u64 = 100;
 
 /// The index of the source, key, value, timestamp, and whether there is a header.
@@ -20,7 +20,6 @@ pub(crate) struct Case {
     pub written: Vec<String>,
 }
 
-/// What an operator gives: a stream, a table, a table of windows, or a global table.
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Stream,
@@ -73,7 +72,7 @@ pub(crate) fn generate(seed: u64) -> Case {
         let Ok(description) = Topology::describe("app", |app| operators::build(app, &operators)) else { continue };
         // Java joins two views of one table wrongly, and its driver has one stream time for all tasks.
         let has_copies = description.stores().iter().any(|store| store.ends_with("-left-store"));
-        // It fires timers that are due together in no defined order.
+        // Java fires simultaneous timers in an undefined order.
         let timers = operators.iter().filter(|operator| operator.name == "process" && operator.flag).count();
         if !has_copies && timers <= usize::from(!description.to_string().contains("Sub-topology: 1")) {
             break operators;
@@ -127,7 +126,7 @@ fn draw_operators(random: &mut Random, versioned: bool) -> Vec<Operator> {
             }
         }
         let mut operator = draw(random, name, inputs);
-        // Only the join with a versioned table can wait for it.
+        // Only a join with a versioned table can have a grace period.
         operator.flag &= name != "join_table" || drawn[operator.inputs[1]].0.name == "versioned";
         drawn.push((operator, gives));
     }

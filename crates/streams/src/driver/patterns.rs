@@ -30,7 +30,7 @@ impl TestDriver {
         Ok(())
     }
 
-    /// Gives the successor of a slot's task the same topics, in the same order.
+    /// Subscribes a replacement task to the same topics, in the same order.
     pub(super) fn resubscribe(&self, slot: usize, successor: &mut Task) {
         for (source, topic) in self.slots[slot].task.sources() {
             successor.input_for(source, topic);

@@ -7,8 +7,8 @@ use crate::error::StreamsError;
 use crate::topology::Topology;
 
 impl TestDriver {
-    /// Commits, and goes on with another topology. Its stores are restored from the changelogs of
-    /// their names, and it reads each topic from where the old one has stopped.
+    /// Commits, and switches to another topology. It restores stores from their changelogs by name,
+    /// and resumes at the committed offsets.
     pub fn upgrade(&mut self, topology: impl FnOnce(&Topology)) -> Result<(), StreamsError> {
         self.commit()?;
         let plan = Topology::build(&self.plan.description.application_id, topology)?;

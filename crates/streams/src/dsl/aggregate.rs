@@ -16,9 +16,8 @@ use crate::topic::Store;
 
 type Add<K, V, A> = Box<dyn Fn(&K, Option<A>, &V) -> Flow<A> + Send + Sync>;
 
-/// How records add up.
 pub(super) struct Aggregator<K, V, A> {
-    /// A reduction has none: it starts with the first value.
+    /// `None` for a reduction, which starts with the first value.
     pub initial: Option<A>,
     pub add: Add<K, V, A>,
 }
@@ -33,8 +32,8 @@ impl<K: Data, V: Data, A: Data> Aggregator<K, V, A> {
         Aggregator { initial: Some(initial), add: Box::new(add) }
     }
 
-    /// The old value to forward. Java calls the initial value the old one of a new row, so that an
-    /// aggregation further down subtracts what it never added.
+    /// The old value to forward. For a new row Java forwards the initial value, so that a
+    /// downstream aggregation subtracts what it never added.
     pub(super) fn old(&self, row: Option<&A>, compat: bool) -> Option<A> {
         row.or(self.initial.as_ref().filter(|_| compat)).cloned().and_then(present)
     }
@@ -51,7 +50,6 @@ impl<K: Data, V: Data> Aggregator<K, V, V> {
     }
 }
 
-/// Gives a closure that cannot fail the form that operators take.
 pub(super) fn infallible<K, A, V>(add: impl Fn(&mut A, &V)) -> impl Fn(&K, &mut A, &V) -> Flow {
     move |_, sum, value| {
         add(sum, value);
@@ -150,7 +148,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
         Store { value: store.value.or(self.stream.value.clone()), ..store }
     }
 
-    /// The records in the partitions of their keys.
+    /// Returns the input stream, repartitioned if needed.
     pub(super) fn input<A>(&self, store: &Store<K, A>) -> Stream<K, V> {
         Stream { key: self.stream.key.clone().or(store.key.clone()), ..self.stream.clone() }.partitioned(&store.name)
     }

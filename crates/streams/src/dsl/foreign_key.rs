@@ -1,7 +1,7 @@
-//! Joins of two tables by a foreign key, in the bytes of Java's `foreignkeyjoin` package.
+//! Foreign-key table joins, wire-compatible with Java's `foreignkeyjoin` package.
 //!
-//! A left row subscribes at the partition of its right row, with a hash of its value. That partition
-//! answers, and answers again whenever the right row changes. An answer with a stale hash is dropped.
+//! A left row sends a subscription with its value's hash to the right row's partition, which
+//! responds now and on every change. Responses with a stale hash are dropped.
 
 use std::sync::Arc;
 
@@ -76,7 +76,7 @@ struct Join<K, V, F, W, R> {
     right_value: Format<W>,
     subscriptions: Repartition,
     answers: Repartition,
-    /// The topic that the format of a hashed value is told.
+    /// The topic name passed to the serde when a value is hashed.
     hash_topic: String,
     store: usize,
     out: Outlet<K, Option<R>>,
@@ -156,7 +156,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
                 [NO_HASH] => None,
                 _ => return Err(malformed().into()),
             };
-            // In these bytes an empty row cannot be told from a missing one.
+            // This wire format cannot distinguish an empty row from a missing one.
             let row = if fields.0.is_empty() { None } else { self.right_value.decode(&self.answers.topic, Some(fields.0))? };
             Ok((self.left_key.decode(&self.answers.topic, key)?.ok_or_else(malformed)?, hash, row))
         };
@@ -178,7 +178,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
     }
 }
 
-/// What the keys of all subscriptions to one right row start with, as in `CombinedKeySchema`.
+/// The key prefix of all subscriptions to one right row, as in `CombinedKeySchema`.
 fn subscribers_of(key: &[u8]) -> Vec<u8> {
     let mut prefix = Vec::with_capacity(key.len() + 4);
     put_sized(&mut prefix, Some(key));

@@ -1,4 +1,4 @@
-//! Joins in which only a stream's records trigger: with a table, and with a global table.
+//! Stream-table and stream-global-table joins.
 
 use std::sync::Arc;
 
@@ -10,9 +10,8 @@ use crate::context::{Cx, Flow};
 use crate::topic::{Store, Topic};
 use crate::topology::Topology;
 
-/// A table of which every process has all rows, so a stream joins it by any key and without a
-/// repartition. It is read to its end before the first task starts, and has no order in time with
-/// the stream.
+/// A table that is fully replicated to every process, so streams join it by any key without
+/// repartitioning. It is loaded before tasks start, and is not time-synchronized with them.
 #[doc(alias = "GlobalKTable")]
 #[derive(Clone)]
 pub struct GlobalTable<K, V>(Arc<Rows<K, V>>);

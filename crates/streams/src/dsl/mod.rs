@@ -1,7 +1,7 @@
 //! The operators. Each is a closure that hands typed keys and values to the next one's closure.
 //!
-//! The rules are those of the classes in Java's `org.apache.kafka.streams.kstream.internals`. Where
-//! an operator asks for `settings.compat`, Java is wrong; docs/rust/streams.md lists those places.
+//! The rules are those of the classes in Java's `org.apache.kafka.streams.kstream.internals`.
+//! `settings.compat` reproduces Java's bugs; docs/rust/streams.md lists those places.
 
 pub(crate) mod aggregate;
 mod foreign_key;

@@ -1,4 +1,4 @@
-//! The connection between an operator and the ones after it, and between operators and topics.
+//! Connects an operator to downstream operators and to topics.
 
 use std::sync::{Arc, OnceLock};
 
@@ -82,7 +82,6 @@ impl Sink {
         sink
     }
 
-    /// The sink that was added last.
     pub(crate) fn last(builder: &Builder) -> Option<Sink> {
         let (_, topic) = builder.sinks.last()?;
         Some(Sink { index: builder.sinks.len() - 1, topic: topic.name.as_str().into(), shape: topic.shape })
@@ -160,7 +159,7 @@ pub(crate) struct Repartition {
 }
 
 impl Repartition {
-    /// `name` lacks only the application's id.
+    /// `name` is the topic name without the application id prefix.
     pub(crate) fn new(builder: &mut Builder, writer: usize, name: &str, shape: Shape, partitions: Option<i32>) -> Repartition {
         let topic = TopicDescription { internal: true, partitions, ..TopicDescription::external(&builder.internal_name(name), shape) };
         let input = builder.input(topic.clone(), false);

@@ -41,7 +41,7 @@ impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
         context.failed.map_or(result, Err)
     }
 
-    /// The place, timestamp and headers of the current record.
+    /// The source position, timestamp and headers of the current record.
     pub fn record(&self) -> &RecordContext {
         &self.cx.record
     }
@@ -77,7 +77,7 @@ impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
 }
 
 impl<K, V> ProcessorContext<'_, K, V> {
-    /// Stops the application if the store belongs to other tasks, where this one's writes are lost.
+    /// Fails the application if the store belongs to other tasks, where writes would be lost.
     fn open(&mut self, store: usize) -> Flow<&mut Cx> {
         let description = &self.cx.description;
         if !description.subtopologies[self.cx.subtopology].stores.contains(&store) {
@@ -147,7 +147,7 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         Ok(())
     }
 
-    /// Shows `visit` the rows in a range of keys until it returns false, in the order of
+    /// Calls `visit` for each row in a key range until it returns false, in the order of
     /// [`StoreReader::range`](crate::StoreReader::range). It may write the store; whether it then
     /// sees those writes is not defined.
     #[doc(alias = "range", alias = "all")]
@@ -317,7 +317,7 @@ impl<K: Data, V: Data> Stream<K, V> {
 
 impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
     /// Calls `work` in each task with its stream time: after the first record, and then whenever
-    /// that time reaches a multiple of `interval`. Missed turns are skipped.
+    /// that time reaches a multiple of `interval`. Missed intervals are skipped.
     #[doc(alias = "schedule", alias = "punctuate")]
     pub fn every(
         self,
@@ -341,7 +341,7 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
         if interval_ms == 0 {
             builder.refuse(format!("a timer of {} needs an interval of at least 1 ms", self.name));
         }
-        // With another interval it is another timer, which does not wait for the old one's turn.
+        // The interval is part of the timer's identity, so changing it resets the schedule.
         let next = builder.durable(&self.name, &format!("timer {} {by_clock} {interval_ms}", self.timers), if by_clock { -1 } else { 0 });
         let (out, stores) = (self.stream.out.clone(), self.stores.clone());
         let fire = Box::new(move |cx: &mut Cx, time| {

@@ -1,4 +1,4 @@
-//! The typed side of a store: its formats.
+//! Typed access to a store through its key and value formats.
 
 use std::sync::Arc;
 
@@ -11,8 +11,7 @@ use crate::layout::{malformed, unstamped};
 use crate::topic::Store;
 use crate::topology::Builder;
 
-/// The given format, or else the type's. Without either, notes the problem and returns a format
-/// that will never run.
+/// Returns the given or default format. With neither, sets `problem` and returns a placeholder.
 pub(crate) fn resolve<T: Data>(given: Option<Format<T>>, problem: &mut Option<String>, place: &str) -> Format<T> {
     given.or_else(T::format).unwrap_or_else(|| {
         let name = std::any::type_name::<T>();
@@ -26,7 +25,7 @@ pub(crate) fn resolve<T: Data>(given: Option<Format<T>>, problem: &mut Option<St
     })
 }
 
-/// As `resolve`, for a place that is certain to be used.
+/// Like `resolve`, where the format is certain to be needed.
 pub(crate) fn require<T: Data>(builder: &mut Builder, given: Option<Format<T>>, place: &str) -> Format<T> {
     let mut problem = None;
     let format = resolve(given, &mut problem, place);
@@ -83,7 +82,7 @@ impl<K: Data, V: Data> Rows<K, V> {
         Rows { store: at, topic: spec.description.format_topic.as_str().into(), key, value }
     }
 
-    /// Adds a store of an operator's own, whose changes no cache holds.
+    /// Adds an uncached store for an operator's internal use.
     pub(crate) fn internal(builder: &mut Builder, node: usize, name: &str, kind: StoreKind, formats: Formats<K, V>) -> Rows<K, V> {
         Rows::new(builder, node, Store { key: formats.0, value: formats.1, ..Store::named(name).uncached() }, kind, 0)
     }
@@ -108,7 +107,7 @@ impl<K: Data, V: Data> Rows<K, V> {
     /// A value as the store has it, or `None` for null.
     pub(crate) fn stored(&self, timestamp: i64, value: Option<&V>) -> Flow<Option<Blob>> {
         let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
-        // A format gets an empty buffer, in case it writes at fixed places.
+        // Start with an empty buffer, in case the format writes at absolute positions.
         let mut out = Vec::with_capacity(64);
         if !self.value.append(&self.topic, value, &mut out)? {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! Lets SQL take a record from its bytes to those of its result, past the operators between them.
+//! A bytes-to-bytes fast path for SQL, which bypasses a stream's operators.
 
 use super::outlet::Sink;
 use crate::context::Cx;
@@ -6,14 +6,14 @@ use crate::error::BoxError;
 use crate::record::RecordContext;
 use crate::topology::Topology;
 
-/// What a shortcut may do with its record.
+/// The context that a fast path gets for one record.
 pub struct Passage<'a> {
     cx: &'a mut Cx,
     sink: &'a Sink,
 }
 
 impl Passage<'_> {
-    /// Returns the record's place, timestamp and headers.
+    /// Returns the record's source position, timestamp and headers.
     #[inline]
     pub fn record(&self) -> &RecordContext {
         &self.cx.record
@@ -33,9 +33,8 @@ impl Passage<'_> {
     }
 }
 
-/// Shows `take` the key and the value of each record of `source`, for the stream that has read this
-/// topic last and ends in the last sink. If `take` returns false, it must have written nothing, and
-/// the stream gets the record. Otherwise it must have done just what the stream would.
+/// Installs `take` as the fast path from the last stream on `source` to the last sink. It must
+/// either match that stream's output, or write nothing and return false to fall back.
 pub fn shortcut<F>(app: &Topology, source: &str, take: F)
 where
     F: Fn(&mut Passage<'_>, Option<&[u8]>, Option<&[u8]>) -> Result<bool, BoxError> + Send + Sync + 'static,

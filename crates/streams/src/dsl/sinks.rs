@@ -1,4 +1,4 @@
-//! The operators that end a stream in topics, and how a record gets its topic and its partition.
+//! Sink operators, and the choice of each record's topic and partition.
 
 use super::outlet::Sink;
 use super::rows::require;
@@ -66,7 +66,7 @@ impl<K: Data, V: Data> Stream<K, V> {
     }
 }
 
-/// Writes records to the topics that they choose.
+/// Writes each record to a dynamically chosen topic.
 struct Router<K, V> {
     sink: Sink,
     /// The formats for a topic that has none of its own.

@@ -57,7 +57,7 @@ impl<K: Data, V: Data, A: Data> Pass<'_, K, V, A> {
             self.add(cx, start, Some(stored.clone()), Some(&stored))?;
             if start == left_start {
                 if newest >= time {
-                    // A record with this timestamp has made all the windows.
+                    // An earlier record with this timestamp already created all the windows.
                     return Ok(());
                 }
                 self.previous = Some(newest);
@@ -102,7 +102,7 @@ impl<K: Data, V: Data, A: Data> Pass<'_, K, V, A> {
         self.windows.add(cx, self.record, start, was, self.windows.rows.read(base)?)
     }
 
-    /// Makes the record's right window, if later records have come before it.
+    /// Creates the right window of an out-of-order record.
     fn make_right(&self, cx: &mut Cx) -> Flow {
         let start = self.record.timestamp.saturating_add(1);
         match self.windows.rows.read(self.right.as_deref())? {

@@ -17,7 +17,7 @@ use crate::record::{RecordContext, Route};
 use crate::topic::{Extractor, Topic};
 use crate::topology::{Builder, Topology};
 
-/// Records, each of which is an event of its own. A stream can feed any number of operators.
+/// A stream of independent events. It can feed any number of operators.
 ///
 /// Closures run on the application's threads. A panic in one is a processing error.
 ///
@@ -30,7 +30,7 @@ pub struct Stream<K, V> {
     pub(super) out: Outlet<K, V>,
     pub(super) key: Option<Format<K>>,
     pub(super) value: Option<Format<V>>,
-    /// A record may not be in the partition of its key.
+    /// Whether the key may have changed since the last partitioning.
     pub(super) rekeyed: bool,
 }
 
@@ -123,7 +123,7 @@ impl Topology {
                 return cx.drop_keyless();
             }
             let Some(value) = present(value) else {
-                // The broker's timestamp says nothing about the time that the content has.
+                // With content-based timestamps, a null value must not advance stream time.
                 return if by_content { cx.drop_null() } else { cx.arrive(cx.record.timestamp).and_then(|()| cx.drop_null()) };
             };
             cx.arrive(timestamp.unwrap_or(cx.record.timestamp))?;
@@ -134,7 +134,7 @@ impl Topology {
 }
 
 impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
-    /// The stream of a new operator after this one, which nothing feeds yet.
+    /// Creates the output stream of a new downstream operator, not yet connected.
     pub(super) fn child<L: Clone, W: Clone>(&self) -> Stream<L, W> {
         let node = self.app.builder().node(&[self.node]);
         Stream { app: self.app.share(), node, out: Outlet::new(), key: None, value: None, rekeyed: true }
@@ -199,7 +199,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         )
     }
 
-    /// As [`try_filter`](Self::try_filter), with the record's key, place, timestamp and headers.
+    /// As [`try_filter`](Self::try_filter), with the record's key, offset, timestamp and headers.
     pub fn filter_with_context(
         &self,
         keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
@@ -226,7 +226,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         self.feed_any_key(self.keyed_child(), move |cx, key, value, out| out.pass(cx, key, map(value).map_err(Into::into)?))
     }
 
-    /// As [`try_map`](Self::try_map), with the record's key, place, timestamp and headers.
+    /// As [`try_map`](Self::try_map), with the record's key, offset, timestamp and headers.
     pub fn map_with_context<W: Clone + 'static>(
         &self,
         map: impl Fn(&K, V, &RecordContext) -> Result<W, BoxError> + Send + Sync + 'static,
@@ -284,8 +284,8 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         Stream { rekeyed: false, ..self.clone() }
     }
 
-    /// Shows each record to a closure. A record that is processed again is shown again. One without
-    /// a key passes unseen, unless `K` is an `Option`.
+    /// Calls a closure for each record, again if it is reprocessed. It is not called for a null
+    /// key, unless `K` is an `Option`.
     #[doc(alias = "peek")]
     pub fn inspect(&self, look: impl Fn(&K, &V) + Send + Sync + 'static) -> Stream<K, V> {
         self.feed_any_key(self.same_child(), move |cx, key, value, out| {
@@ -323,7 +323,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         if self.out.is(&other.out) { merged } else { other.feed_any_key(merged, pass) }
     }
 
-    /// Changes each value by a future, with up to `limit` of them under way in each task. Results
+    /// Maps each value asynchronously, with up to `limit` calls in flight in each task. Results
     /// come in the order of their records, and a commit waits for them. After a crash the calls
     /// since the last commit are made again.
     pub fn map_async<W, E, F>(&self, limit: usize, map: impl Fn(V) -> F + Send + Sync + 'static) -> Stream<K, W>

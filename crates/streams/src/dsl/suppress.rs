@@ -1,4 +1,4 @@
-//! Operators that hold records back: a table's changes, and a stream's records until they are in order.
+//! Buffering operators: suppression of table changes, and reordering of streams by timestamp.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::plan::Waiting;
 use crate::stores::{self, Buffered, Cursor, buffered_key};
 use crate::time::millis;
 
-/// The limits of a suppression. Its rows are in a store like any others, so it needs none.
+/// The limits of a suppression buffer. They are optional, because its rows are in a state store.
 #[doc(alias = "BufferConfig")]
 #[derive(Clone, Copy, Debug)]
 pub struct Buffer {
@@ -34,12 +34,12 @@ impl Buffer {
         Buffer { rows: i64::MAX, bytes: i64::MAX, emits_early: false, idle_ms: None }
     }
 
-    /// With more keys than this in one task, the application stops.
+    /// Limits the keys per task. Exceeding the limit stops the application.
     pub fn max_records(self, records: u64) -> Buffer {
         Buffer { rows: records.try_into().unwrap_or(i64::MAX), ..self }
     }
 
-    /// With more bytes than this in one task, the application stops.
+    /// Limits the bytes per task. Exceeding the limit stops the application.
     pub fn max_bytes(self, bytes: u64) -> Buffer {
         Buffer { bytes: bytes.try_into().unwrap_or(i64::MAX), ..self }
     }
@@ -61,7 +61,7 @@ struct Suppression<K, V> {
     buffer: Buffer,
     time: Register,
     wait_ms: i64,
-    /// What Java's wait is shorter by. It emits a sliding window or a session while still open.
+    /// How much earlier Java emits: it releases sliding windows and sessions while still open.
     early_ms: i64,
     is_final: bool,
     out: Outlet<K, Change<V>>,

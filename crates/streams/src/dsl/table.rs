@@ -1,4 +1,4 @@
-//! Tables: their sources, their stores, and the operators that keep their keys.
+//! Table sources, table stores, and key-preserving table operators.
 
 use std::fmt;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ pub(super) struct Change<V> {
     pub latest: bool,
 }
 
-/// What an operator asks of the table before it, while the topology is built.
+/// What an operator requires from its upstream table, declared at build time.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Demand {
     /// Old values, if a store has them anyway.
@@ -53,7 +53,7 @@ pub struct Table<K, V> {
     /// The operators whose stores a look-up reads.
     pub(super) holders: Vec<usize>,
     pub(super) versioned: bool,
-    /// How long after its end a window above this table closes, and whether that end is outside it.
+    /// The upstream window's grace period, and whether its end is exclusive.
     pub(super) grace_ms: Option<(i64, bool)>,
 }
 
@@ -139,7 +139,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
         }
         let (time, stored) = (cx.record.timestamp, rows.stored(cx.record.timestamp, new.as_ref())?);
         let latest = stores::put_version(cx, store, &bytes, time, stored.clone())?;
-        // Java also logs a version that it refuses, and a restore after compaction may then take it.
+        // Java also logs a rejected version, which a restore after compaction may then accept.
         if latest.is_some() || cx.settings.compat {
             cx.log(store, &TimedKey { key: &bytes, time, extra: 0 }.row(), stored.as_deref())?;
         }
@@ -152,7 +152,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
 }
 
 impl<K: Data, V: Clone + 'static> Stream<K, V> {
-    /// The table of a stream that is in the partitions of its keys, and its store.
+    /// Materializes a stream that is already partitioned by key.
     pub(super) fn stored<W: Data>(&self, mut store: Store<K, W>, row: fn(V) -> Option<W>) -> (Table<K, W>, Rows<K, W>) {
         let versioned = store.options.history_ms.is_some();
         let if_needed = std::mem::take(&mut store.options.if_needed) && !versioned;
@@ -353,7 +353,7 @@ impl<K: Data, V: Data> Table<K, V> {
         }
     }
 
-    /// Prepares the table for a join that looks into it.
+    /// Prepares the table for lookups by a join.
     pub(super) fn for_lookup(&self) -> Lookup<K, V> {
         (self.demand)(Demand::Lookup);
         self.changes.app.builder().uncache(self.changes.node);

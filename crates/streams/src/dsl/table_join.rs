@@ -49,7 +49,7 @@ impl<K: Data, V: Data> Table<K, V> {
         self.join_tables(name, other, [true, true], Arc::new(join))
     }
 
-    /// `alone` says for each side whether its row gives a result without the other's.
+    /// `alone` says for each side whether its unmatched rows are emitted.
     fn join_tables<W: Data, R: Data>(&self, name: &str, other: &Table<K, W>, alone: [bool; 2], join: Join<V, W, R>) -> Table<K, R> {
         // One record would change both sides, and each would see the other's new row too early.
         let feeds = |holders: &[usize], node| {

@@ -1,5 +1,5 @@
-//! What all aggregations in windows share: their store, their time, and their final results. The
-//! rules of tumbling and hopping windows and of sessions are here too.
+//! The store, stream time and final results of windowed aggregations, and the logic of tumbling,
+//! hopping and session windows.
 
 use std::sync::Arc;
 
@@ -41,7 +41,6 @@ pub(super) struct Windows<K, V, A> {
     pub sends_finals: Flag,
 }
 
-/// The record that is being added.
 pub(super) struct Arrival<'a, K, V> {
     pub key: &'a K,
     pub bytes: &'a [u8],
@@ -106,7 +105,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     /// Returns false if the session that the record would be part of is closed.
     pub(super) fn add_to_session(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, gap: i64, merge: &Merge<K, A>) -> Flow<bool> {
         let (store, time, compat) = (self.rows.store, record.timestamp, cx.settings.compat);
-        // A session whose final result is out must not come again as part of another.
+        // A session whose final result was emitted must not be merged into another.
         let first_end = (time - gap).max(if compat { 0 } else { cx.state.register(self.emitted) });
         let mut cursor = Cursor::new(store, stores::timed_rows(cx, store, record.bytes, first_end, i64::MAX), false);
         let (mut start, mut end, mut sum, mut merged) = (time, time, self.aggregator.initial.clone(), Vec::new());
@@ -189,8 +188,8 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         Ok(())
     }
 
-    /// Takes the time from the newest window if the offsets have none, as after a tool has set
-    /// them. The windows that were closed by then must not give their final results again.
+    /// Recovers stream time from the newest window if the offsets lack it, as after a reset, so
+    /// that closed windows do not emit their final results again.
     fn recall_time(&self, cx: &mut Cx) -> Flow {
         if cx.knows_times || cx.settings.compat || !self.sends_finals.is_set() {
             return Ok(());
@@ -203,7 +202,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         Ok(())
     }
 
-    /// Lets the clock move the time, but no further than the last open window needs.
+    /// Advances stream time while idle, at most until the last open window closes.
     pub(super) fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
         let newest = cx.state.register(cx.description.stores[self.rows.store].time);
         if by_ms == 0 {

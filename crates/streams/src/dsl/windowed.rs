@@ -19,7 +19,7 @@ use crate::time::millis;
 use crate::topic::{Store, Topic};
 use crate::topology::Flag;
 
-/// One record is in at most so many hopping windows.
+/// The maximum number of hopping windows per record.
 const MOST_WINDOWS: i64 = 100_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -160,7 +160,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
 }
 
 impl<K: Data, V: Data> WindowedStream<K, V> {
-    /// Writes each record that no window takes to this topic.
+    /// Writes late records, whose windows are all closed, to this topic.
     pub fn late_to(&self, topic: Topic<K, V>) -> WindowedStream<K, V> {
         WindowedStream(Pending { late: Some(topic), ..self.0.clone() })
     }
@@ -198,7 +198,7 @@ impl<K: Data, V: Data> WindowedStream<K, V> {
 }
 
 impl<K: Data, V: Data> SessionStream<K, V> {
-    /// Writes each record that no session takes to this topic.
+    /// Writes late records, whose session is closed, to this topic.
     pub fn late_to(&self, topic: Topic<K, V>) -> SessionStream<K, V> {
         SessionStream(Pending { late: Some(topic), ..self.0.clone() })
     }
@@ -208,7 +208,7 @@ impl<K: Data, V: Data> SessionStream<K, V> {
         self.fold(store, 0, |count, _| *count += 1, |count, other| *count += other)
     }
 
-    /// `add` also merges sessions.
+    /// Reduces the values of each session. `add` also merges sessions.
     pub fn reduce(&self, store: impl Into<Store<K, V>>, add: impl Fn(&mut V, &V) + Send + Sync + 'static) -> WindowedTable<K, V> {
         let add = Arc::new(add);
         let merge = infallible({

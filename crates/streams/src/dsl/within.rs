@@ -1,4 +1,4 @@
-//! Joins of two streams within a span of time, as `KStreamKStreamJoin` does them.
+//! Windowed stream-stream joins, as in Java's `KStreamKStreamJoin`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,7 @@ impl Within {
         }
     }
 
-    /// Keeps records this much longer, for partners that come out of order. The default is 0.
+    /// Sets the grace period for out-of-order records. The default is 0.
     pub fn grace(self, grace: Duration) -> Within {
         Within { grace_ms: millis(grace), ..self }
     }
@@ -58,8 +58,8 @@ impl Within {
         Within { eager: true, ..self }
     }
 
-    /// Lets no record be late: the join keeps them all, and emits those without a partner only when
-    /// an application that runs `until_end` has read everything.
+    /// Makes the grace period infinite. Unmatched records are emitted only when an application that
+    /// runs `until_end` has read everything.
     pub fn until_end(self) -> Within {
         Within { until_end: true, ..self.grace(Duration::MAX) }
     }
@@ -70,8 +70,7 @@ impl Within {
         Within { idle_ms: Some(millis(idle)), ..self }
     }
 
-    /// Names the stores of the two sides and of the records without a partner, as when they are
-    /// taken over from a Java application that has not named its join.
+    /// Names the left, right and outer-join stores, as when migrating an unnamed join from Java.
     pub fn store_names(self, left: &str, right: &str, unmatched: &str) -> Within {
         Within { store_names: Some([left, right, unmatched].map(str::to_owned)), ..self }
     }
@@ -80,9 +79,9 @@ impl Within {
 struct Side<K, V> {
     rows: Rows<K, V>,
     is_left: bool,
-    /// A record of this side gives a result without a partner.
+    /// Whether this side's unmatched records are emitted.
     alone: bool,
-    /// How much later its partner may be.
+    /// How much later a matching record may be.
     ahead_ms: i64,
     sequence: Register,
     /// No unmatched record of this side is older.
@@ -173,7 +172,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         Ok(())
     }
 
-    /// Emits the records of one key, timestamp and side without a partner.
+    /// Emits the unmatched records of one key, timestamp and side.
     fn emit_alone(&self, cx: &mut Cx, key: &[u8], list: &[u8]) -> Flow {
         for value in read_list(list)? {
             let (is_left, bytes, value) = (key[0] == 1, &key[9..], value.get(1..).ok_or_else(malformed)?);
@@ -194,7 +193,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         [self.right.ahead_ms, self.left.ahead_ms].map(|ahead_ms| cx.state.register(self.time) - ahead_ms - self.grace_ms - 1)
     }
 
-    /// Emits the records whose partners can no longer come.
+    /// Emits the unmatched records whose join window has closed.
     fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
         let Some(store) = self.unmatched else { return Ok(()) };
         let (due, oldest) = (self.due(cx), [self.right.oldest, self.left.oldest]);
@@ -278,7 +277,7 @@ impl Unmatched {
     }
 }
 
-/// The mark of Java's `ListSerializer` for entries that each have a length.
+/// The flag of Java's `ListSerializer` for length-prefixed entries.
 const SIZED_ENTRIES: u8 = 1;
 
 fn read_list(stored: &[u8]) -> Flow<Vec<&[u8]>> {
@@ -311,8 +310,8 @@ impl<K: Data, V: Data> Stream<K, V> {
         self.join_streams(name, other, within, [false, false], Box::new(move |left, right| Some(join(left?, right?))))
     }
 
-    /// As [`join_within`](Self::join_within). A record of this stream that finds no partner comes
-    /// alone, once stream time is past its window and the grace.
+    /// Like [`join_within`](Self::join_within), and emits this stream's unmatched records once
+    /// stream time passes their window and grace period.
     pub fn left_join_within<W: Data, R: Clone + 'static>(
         &self,
         name: &str,

@@ -31,14 +31,14 @@ use crate::error::StreamsError;
 use crate::plan::Plan;
 use crate::settings::{Counters, Settings};
 
-/// How long a member may take for its last commit.
+/// The timeout for a member's final commit.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 
 /// How an application gets its tasks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Grouped,
-    /// It has all tasks, and keeps nothing in the cluster.
+    /// Runs all tasks without a group, and stores nothing in the cluster.
     Alone,
     /// As `Alone`, and it stops at the offsets where its inputs ended when it started.
     UntilEnd,
@@ -50,16 +50,15 @@ pub(super) struct Ending {
     pub(super) error: Option<StreamsError>,
 }
 
-/// What one member has published.
 #[derive(Default)]
 pub(super) struct MemberStatus {
     /// The active tasks that it was given; `None` while it has no assignment.
     pub(super) assigned: Option<BTreeSet<TaskId>>,
     pub(super) is_running: bool,
     pub(super) tasks: Vec<TaskStatus>,
-    /// The tasks that it has dropped, until it has some again. Their lag is still there.
+    /// The tasks that it lost, kept until it has new ones so that their lag is still reported.
     pub(super) dropped: Vec<TaskStatus>,
-    /// Set while it starts over again and again.
+    /// Set while the member is in a restart loop.
     pub(super) restarts: Option<Restarts>,
     /// The state of its tasks that may be queried.
     pub(super) leases: BTreeMap<TaskId, Arc<dyn ByteStore>>,
@@ -74,7 +73,7 @@ pub(super) struct Status {
     pub(super) first_start: FirstStart,
     /// The active and the standby tasks at each `application.server`.
     pub(super) endpoints: Vec<(Endpoint, BTreeSet<TaskId>, BTreeSet<TaskId>)>,
-    /// Where the inputs end, as the brokers have last said. A task knows only its last fetch.
+    /// The inputs' latest known end offsets. A task knows only those of its last fetch.
     pub(super) ends: BTreeMap<ottla_client::TopicPartition, i64>,
     pub(super) stalls: Stalls,
     /// How often a thread has gone back to its last commit.
@@ -87,7 +86,7 @@ pub(super) struct Status {
 }
 
 impl Status {
-    /// Returns the tasks of all members, and with `with_dropped` those that they wait to get back.
+    /// Returns all members' tasks, including lost ones if `with_dropped`.
     pub(super) fn tasks(&self, with_dropped: bool) -> Vec<TaskStatus> {
         let all = self.members.iter().flat_map(|member| member.tasks.iter().chain(member.dropped.iter().filter(|_| with_dropped)));
         let mut tasks: Vec<TaskStatus> = all.cloned().collect();
@@ -114,7 +113,7 @@ pub(super) struct Application {
     pub(super) settings: Arc<Settings>,
     pub(super) config: Config,
     pub(super) offset_resets: BTreeMap<String, OffsetReset>,
-    /// It still has the patterns, which `patterns::group_topology` replaces.
+    /// With unresolved patterns, which `patterns::group_topology` expands.
     pub(super) group_topology: Topology,
     pub(super) patterns: Patterns,
     pub(super) cluster: Cluster,
@@ -132,7 +131,7 @@ pub(super) struct Application {
     /// The `retention.ms` of each changelog that deletes records by their age, by the index of its
     /// store. It is known once the internal topics have been checked.
     pub(super) retentions: tokio::sync::OnceCell<BTreeMap<usize, i64>>,
-    /// One for each member.
+    /// One wake-up signal per member.
     pub(super) wakes: Vec<Arc<Notify>>,
     pub(super) status: Mutex<Status>,
     pub(super) state: watch::Sender<StreamsState>,
@@ -145,8 +144,7 @@ impl Application {
         &self.plan.description
     }
 
-    /// Returns the topics of the global tables, or the named inputs and changelogs of the other
-    /// tasks.
+    /// Returns the global tables' topics, or the other tasks' named inputs and changelogs.
     pub(super) fn topics(&self, global: bool) -> impl Iterator<Item = &str> {
         let (description, is_grouped) = (self.description(), self.mode == Mode::Grouped);
         description.subtopologies.iter().filter(move |it| it.global == global).flat_map(move |subtopology| {
@@ -262,7 +260,7 @@ impl Application {
         });
     }
 
-    /// Waits until the members must end whatever they are doing.
+    /// Waits until the members must abort.
     pub(super) async fn aborted(&self) {
         let mut ending = self.ending.subscribe();
         drop(ending.wait_for(|ending| ending.is_stopping || ending.error.is_some()).await);

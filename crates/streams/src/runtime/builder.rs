@@ -40,7 +40,7 @@ use crate::plan::Plan;
 use crate::settings::{Failure, Handler, Response, Settings};
 use crate::topology::Topology;
 
-/// The folder in `state.dir` for applications without a group. No id has this name.
+/// The `state.dir` subfolder for groupless applications. It is not a valid application id.
 const WITHOUT_GROUP: &str = "without a group";
 
 /// An application that has not started yet: a topology, an id and properties.
@@ -51,7 +51,7 @@ const WITHOUT_GROUP: &str = "without a group";
 #[doc(alias = "StreamsConfig")]
 pub struct Streams {
     id: String,
-    /// Or the first mistake.
+    /// The plan, or the first setup error.
     plan: Result<Arc<Plan>, StreamsError>,
     properties: Properties,
     handlers: Vec<(Stage, Handler)>,
@@ -63,7 +63,7 @@ pub struct Streams {
     metrics_listener: Option<String>,
 }
 
-/// Makes an application obey the server around it.
+/// Attaches a [`Host`] to an application.
 pub fn hosted(streams: Streams, host: Arc<dyn Host>) -> Streams {
     Streams { host: Some(host), ..streams }
 }
@@ -92,7 +92,7 @@ impl Streams {
         self.property("bootstrap.servers", servers.into())
     }
 
-    /// Sets a property of Kafka Streams or of its clients. The last value counts.
+    /// Sets a property of Kafka Streams or of its clients. The last value wins.
     pub fn property(mut self, name: impl Into<String>, value: impl ToString) -> Streams {
         self.properties.insert(name.into(), value.to_string());
         self
@@ -112,7 +112,7 @@ impl Streams {
         self
     }
 
-    /// Sets the handler that decides about records which fail at this stage.
+    /// Sets the error handler for this stage.
     pub fn on_error(mut self, stage: Stage, handler: impl Fn(&Failure<'_>) -> Response + Send + Sync + 'static) -> Streams {
         self.handlers.push((stage, Arc::new(handler)));
         self
@@ -131,7 +131,7 @@ impl Streams {
     }
 
     /// Serves `/metrics` for Prometheus, and the probes `/health`, `/serving` and `/ready`, at this
-    /// `HOST:PORT` until the application ends. The port has neither TLS nor a login.
+    /// `HOST:PORT` until the application ends. The port has neither TLS nor authentication.
     #[cfg(feature = "metrics")]
     pub fn metrics_listener(mut self, address: impl Into<String>) -> Streams {
         self.metrics_listener = Some(address.into());
@@ -214,7 +214,7 @@ impl Streams {
         let own_clients = ClientConfigs::default();
         let mut config = Config::new(&id, &given, pool.as_ref().map_or(&own_clients, |pool| &pool.clients))?;
         settings.is_log_exact = config.exactly_once;
-        // The changes of earlier records wait for a commit until they fill a quarter of that memory.
+        // Allow for earlier records' uncommitted changes, up to a quarter of the state memory.
         settings.max_held_bytes = host.as_ref().map_or(usize::MAX, |host| host.memory_limit().1.saturating_add(config.memory_bytes / 4));
         settings.host = host;
         let workers = match mode {

@@ -1,12 +1,12 @@
-//! The tasks of one thread as a whole: where their outputs go, and how they are committed.
+//! Sends and commits the outputs of all tasks on one thread.
 //!
-//! A commit empties the caches, sends the outputs, commits them with the offsets, and only then lets
-//! the writes reach the state. Each task that has written anything commits its offsets, so that the
-//! coordinator can refuse the transaction of a member that has lost the task.
+//! A commit flushes the caches, sends the outputs, commits them with the offsets, and then applies
+//! the state writes. Every task with output commits offsets, so that the coordinator fences
+//! zombies.
 //!
-//! Without transactions a commit may stop half way, and its records are then processed again. State
-//! that has seen them may swallow their results, as a suppression or a filter of duplicates does. So
-//! a changelog is written only when all that follows from its records has been delivered.
+//! Without transactions, a partial commit causes reprocessing, and state that already saw the
+//! records could suppress their results. So changelogs are written after all downstream output is
+//! delivered.
 //!
 //! Source: `TaskExecutor`, `StreamTask.prepareCommit`.
 
@@ -33,14 +33,14 @@ use crate::error::StreamsError;
 use crate::offset_metadata;
 use crate::record::Destination;
 
-/// In a transaction, outputs wait for the commit until they have this size. Nobody could read them
-/// sooner, and so the transaction is not open while a slow closure runs.
+/// Transactional outputs up to this size wait for the commit. No consumer could read them sooner,
+/// and the transaction stays closed during slow closures.
 const HELD_BYTES: usize = 256 << 10;
-/// A queue in memory with more records holds back the tasks that write to it.
+/// The length at which an in-memory repartition queue applies backpressure.
 const LONG_QUEUE: usize = 16 * MAX_SLICE;
-/// For so long a member believes that it still has its tasks, counted from its question.
+/// How long a task ownership check stays valid, counted from its request.
 const CHECK_LASTS: Duration = Duration::from_secs(1);
-/// It asks only so often before each changelog, since the coordinator may always be that slow.
+/// The maximum ownership checks per changelog, in case the coordinator is always slow.
 const MAX_CHECKS: usize = 3;
 
 pub(super) struct Works {
@@ -60,7 +60,7 @@ impl Works {
         self.all.values().any(Work::needs_commit)
     }
 
-    /// Returns the task and the input that get a partition of a sink, if that is a queue in memory.
+    /// Returns the task and input that read a sink, if the sink is an in-memory queue.
     #[inline]
     fn local_reader(app: &Application, destination: Destination) -> Option<(usize, usize, &str)> {
         let (Destination::Sink(sink), false) = (destination, app.mode == Mode::Grouped) else { return None };
@@ -69,7 +69,7 @@ impl Works {
         subtopologies.find_map(|(id, it)| Some((id, it.inputs.iter().position(|input| input.name == sink.name)?, sink.name.as_str())))
     }
 
-    /// Returns whether a queue in memory that the task writes to is so long that it should wait.
+    /// Whether the task is under backpressure from an in-memory queue.
     pub(super) fn is_held_back(&self, id: TaskId) -> bool {
         let sinks = self.app.description().subtopologies[id.subtopology].sinks.iter();
         sinks.filter_map(|sink| Works::local_reader(&self.app, Destination::Sink(*sink))).any(|(subtopology, input, _)| {
@@ -77,8 +77,8 @@ impl Works {
         })
     }
 
-    /// Gives each queue in memory a lag while the tasks before it are behind, so that the other
-    /// inputs of its reader do not overtake it. Returns whether a lag has changed.
+    /// Propagates upstream lag to in-memory queues, so that their readers' other inputs do not
+    /// overtake them. Returns whether any lag changed.
     pub(super) fn tell_local_lags(&mut self) -> bool {
         let app = Arc::clone(&self.app);
         let subtopologies = &app.description().subtopologies;
@@ -94,14 +94,14 @@ impl Works {
             while let Some(&(from, ..)) = queues.iter().find(|(from, to, _)| before.contains(to) && !before.contains(from)) {
                 before.insert(from);
             }
-            // In a circle, as in a join by a foreign key, the tasks would wait for each other.
+            // In a cycle, as in a foreign-key join, the tasks would deadlock.
             if before.contains(&reader) {
                 continue;
             }
             let is_held_back = before.iter().any(|subtopology| self.is_held_back(TaskId::new(*subtopology, 0)));
             let is_behind = self.all.values().any(|work| before.contains(&work.id.subtopology) && work.task.is_behind());
             for work in self.all.values_mut().filter(|work| work.id.subtopology == reader) {
-                // A task that holds others back must not wait for one that is held back.
+                // A task with a full queue must not wait for the tasks that it blocks.
                 let is_full = (0..subtopologies[reader].inputs.len()).any(|at| work.task.queued(at) > LONG_QUEUE);
                 let lag = Some(i64::from(if is_held_back { !is_full } else { is_behind }));
                 has_changed |= work.task.lag(input) != lag;
@@ -162,7 +162,7 @@ impl Works {
         self.send_if_due(id).await
     }
 
-    /// Sends the records for changelogs that have waited, those of the topology's last store first.
+    /// Sends the deferred changelog records, starting with the most downstream store.
     async fn log_after_results(&mut self) -> Result<(), StreamsError> {
         let (mut stores, mut committed) = (BTreeSet::new(), Offsets::new());
         for work in self.all.values().filter(|work| !work.unlogged.is_empty()) {
@@ -176,9 +176,9 @@ impl Works {
         }
         let mut asked_at: Option<Instant> = None;
         for store in stores.into_iter().rev() {
-            // The old offsets change nothing. But the coordinator refuses them from a member that
-            // has lost its tasks, whose old rows would replace those of their new owner. An old
-            // answer proves nothing, because the process may have been frozen since.
+            // Recommit the old offsets as a fencing check, so that a zombie cannot overwrite the
+            // new owner's rows. Repeat it if the response is stale: the process may have been
+            // paused.
             for _ in 0..MAX_CHECKS {
                 if asked_at.is_some_and(|at| at.elapsed() < CHECK_LASTS) {
                     break;

@@ -1,4 +1,4 @@
-//! The properties of an application, under Java's names. Each does what it says, or is refused.
+//! The application config, with Java's property names. Unsupported ones are rejected.
 //!
 //! Source: `StreamsConfig`.
 
@@ -26,7 +26,7 @@ pub(super) type Properties = BTreeMap<String, String>;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const MAX_THREADS: usize = 1024;
 
-/// The properties that are read here, for suggestions, and those that tasks read.
+/// The known property names, for suggestions.
 const OWN: &[&str] = &[
     "application.id",
     "application.server",
@@ -58,10 +58,10 @@ const FIXED: &[(&str, &str)] = &[
     ("topology.optimization", "none"),
 ];
 
-/// Why properties of Java's Streams and clients are refused, and how their names begin.
+/// The unsupported Java properties: a reason, and the name prefixes that it applies to.
 const REFUSED: &[(&str, &[&str])] = &[
     (
-        "the type of a topic chooses its bytes",
+        "serdes are chosen by the topic's Rust types",
         &["default.key.serde", "default.value.serde", "default.list.", "window.size.ms", "windowed."],
     ),
     ("give a topic its timestamps with Topic::timestamps", &["default.timestamp.extractor"]),
@@ -77,9 +77,9 @@ const REFUSED: &[(&str, &[&str])] = &[
     ("keys are always placed by murmur2", &["partitioner."]),
     ("there is no poll, and max.partition.fetch.bytes limits what is read ahead", &["poll.ms", "max.poll.records", "buffered.records."]),
     ("commit.interval.ms says when offsets are committed", &["auto.commit."]),
-    ("it names a class of Java's", &["default.client.supplier", "processor.wrapper.class"]),
+    ("it names a Java class", &["default.client.supplier", "processor.wrapper.class"]),
     (
-        "this library has nothing that it would change",
+        "it would have no effect in this library",
         &["allow.os.", "built.in.", "exclude.internal.", "log.summary.", "share.", "state.cleanup.dir.", "upgrade.from"],
     ),
 ];
@@ -91,17 +91,16 @@ const CLIENT_PREFIXES: [&str; 6] = ["main.consumer.", "restore.consumer.", "glob
 #[non_exhaustive]
 #[doc(alias = "AutoOffsetReset")]
 pub enum OffsetReset {
-    /// At its oldest record.
+    /// Start at the oldest record.
     Earliest,
-    /// At its end.
+    /// Start at the end.
     Latest,
-    /// Nowhere: the application stops.
+    /// Do not reset: the application stops.
     None,
     /// At the first record that is at most this old.
     ByDuration(Duration),
 }
 
-/// The valid properties of one application.
 pub(super) struct Config {
     pub(super) exactly_once: bool,
     pub(super) commit_interval: Duration,
@@ -127,8 +126,7 @@ pub(super) struct Config {
     pub(super) producer: Arc<ClientConfig>,
 }
 
-/// Builds the configs of clients. Equal ones are shared, so that keys are read and tokens fetched
-/// once for many applications.
+/// Builds and shares client configs, so that keys and tokens are loaded only once.
 #[derive(Default)]
 pub(super) struct ClientConfigs(Mutex<Vec<(Properties, Weak<ClientConfig>)>>);
 
@@ -281,7 +279,7 @@ impl Config {
         let defaults = [("auto.offset.reset", "earliest"), ("fetch.max.wait.ms", "5000"), ("isolation.level", isolation)];
         let consumer =
             |prefix, fixed: &[(&str, &str)]| clients.build(ClientKind::Consumer, given, &["consumer.", prefix], &defaults, fixed);
-        // The runtime finds every position itself, so the readers must never move one.
+        // The runtime resolves all offsets itself, so readers must never reset them.
         let no_reset = ("auto.offset.reset", "none");
         // A reader must not bring back a deleted topic, least of all a changelog without its configs.
         let no_creation = ("allow.auto.create.topics", "false");

@@ -27,12 +27,12 @@ pub(super) struct Directory {
     path: PathBuf,
     pub(super) process_id: Uuid,
     opened: Instant,
-    /// When each file was last given up; `None` while a task has it.
+    /// When each file was last released; `None` while a task holds it.
     released: Mutex<BTreeMap<String, Option<Instant>>>,
     lock: File,
 }
 
-/// The sole right to a task's file within this process.
+/// Exclusive ownership of a task's file within this process.
 pub(super) struct Claim {
     directory: Arc<Directory>,
     name: String,
@@ -73,7 +73,7 @@ impl Directory {
         drop(self.lock.unlock());
     }
 
-    /// Returns the place for the process's copy of its offsets.
+    /// The path of the local backup of the committed offsets.
     pub(super) fn offsets_path(&self) -> PathBuf {
         self.path.join("offsets.json")
     }

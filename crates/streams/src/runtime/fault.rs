@@ -1,4 +1,4 @@
-//! Decides which errors end an application, and after which it starts over from its last commit.
+//! Classifies errors as fatal, or as recoverable by restarting from the last commit.
 
 use std::fmt::Display;
 
@@ -13,7 +13,7 @@ pub(super) fn failed(what: impl Display, error: &ClientError) -> StreamsError {
     if may_pass(error) { StreamsError::Unavailable(message) } else { StreamsError::Cluster(message) }
 }
 
-/// Returns the error of a reader. A position that is no longer valid is found again by a new start.
+/// Converts a consumer error. An invalid position is recovered by a restart.
 pub(super) fn of_reader(error: ConsumerError) -> StreamsError {
     match error {
         ConsumerError::Client(error) => failed("cannot read the input topics or changelogs", &error),

@@ -1,5 +1,4 @@
-//! Tells which partitions are younger than the application's first start. `latest` skips nothing
-//! in those.
+//! Tracks partitions added after the application's first start, which `latest` reads in full.
 //!
 //! A partition without an offset may also belong to a thread that is only slower to start. So with
 //! `latest`, each offset carries the number of partitions that its topic had at the first start.
@@ -21,7 +20,7 @@ use crate::offset_metadata;
 pub(super) struct FirstStart(BTreeMap<String, (Uuid, usize)>);
 
 impl FirstStart {
-    /// Takes a topic as it is now. One that was created again has no old partitions.
+    /// Records a topic's current state. A recreated topic has only new partitions.
     pub(super) fn see(&mut self, topic: &str, id: Uuid, partitions: usize) {
         let known = self.0.entry(topic.to_owned()).or_insert((id, partitions));
         if known.0 != id {
@@ -29,13 +28,13 @@ impl FirstStart {
         }
     }
 
-    /// Takes proof that a topic had at most so many partitions.
+    /// Records that a topic had at most this many partitions at the first start.
     pub(super) fn limit(&mut self, topic: &str, partitions: usize) {
         self.0.get_mut(topic).into_iter().for_each(|(_, known)| *known = partitions.min(*known));
     }
 
-    /// Takes all offsets of the group. If those of a topic lack the number, a tool, Java or an
-    /// earlier run has committed them, and they end with the last partition that it knew.
+    /// Reads the counts from the group's offsets. Offsets from a tool, Java or an earlier run lack
+    /// them, so the highest committed partition is used instead.
     pub(super) fn learn(&mut self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) {
         for (topic, (id, known)) in &mut self.0 {
             let (own, name) = (offsets.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX)), name_of(*id));
@@ -45,8 +44,7 @@ impl FirstStart {
         }
     }
 
-    /// Takes the numbers in the process's copy. That may lack the partitions of other processes, so
-    /// its last partition proves nothing.
+    /// Reads the counts from the local offset file, which may lack other processes' partitions.
     pub(super) fn recall(&mut self, file: &OffsetFile) {
         for (topic, (id, known)) in &mut self.0 {
             let name = name_of(*id);
@@ -65,7 +63,7 @@ impl FirstStart {
     }
 }
 
-/// Returns the metadata of an offset with the number that [`FirstStart::learn`] looks for.
+/// Adds the partition count for [`FirstStart::learn`] to an offset's metadata.
 pub(super) fn with_partitions(metadata: &str, topic_id: Uuid, partitions: usize) -> String {
     offset_metadata::with_number(metadata, &name_of(topic_id), partitions as i64)
 }

@@ -1,4 +1,4 @@
-//! A topology in the form of the group's heartbeat.
+//! Converts a topology for the StreamsGroupHeartbeat request.
 //!
 //! The coordinator compares it field by field with that of the other members, so for a group that
 //! is shared with Java's Streams every list is in Java's order.
@@ -55,7 +55,7 @@ fn subtopology_of(id: usize, subtopology: &description::Subtopology, description
     }
 }
 
-/// Returns names of topics in the order of a small `HashSet` of Java's.
+/// Sorts topic names in the iteration order of a small Java `HashSet`.
 fn in_javas_order(mut names: Vec<&str>) -> Vec<&str> {
     let hash = |name: &str| name.bytes().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
     names.shared_sort_by_key(|name| (hash(name) ^ (hash(name) >> 16)) % 16);

@@ -40,7 +40,7 @@ impl RunningStreams {
         self.0.ending.borrow().error.clone()
     }
 
-    /// Waits until every task of this process is at work. Fails if the application ends first.
+    /// Waits until every task of this process is running. Fails if the application ends first.
     pub async fn running(&self) -> Result<(), StreamsError> {
         self.reached(&[StreamsState::Running, StreamsState::Stopped, StreamsState::Failed]).await?;
         if self.state() == StreamsState::Stopped { Err(self.has_stopped()) } else { Ok(()) }
@@ -90,7 +90,7 @@ impl RunningStreams {
         self.0.status().tasks(true).iter().map(TaskStatus::lag).sum()
     }
 
-    /// Returns what this process has counted and committed.
+    /// Returns this process's counters as of its last commit.
     pub fn counters(&self) -> Counters {
         self.0.status().counters
     }

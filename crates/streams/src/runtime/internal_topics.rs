@@ -1,11 +1,10 @@
-//! Fits the internal topics that exist already to this version of the topology.
+//! Updates the configs of existing internal topics for the current topology.
 //!
 //! The brokers give a topic its configs only when they create it. So a limit that has grown since
 //! is raised here. None is ever lowered, because that could delete state.
 //!
-//! The limits on timestamps are lifted here too, since an internal topic must take the time of any
-//! record. As part of the group's topology they would set it apart from Java's and from that of an
-//! earlier release.
+//! Timestamp limits are lifted here too, since internal topics must accept any timestamp. Putting
+//! them in the group's topology would make it differ from Java's and earlier releases'.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +20,7 @@ use super::topic_rules::{CLEANUP_POLICY, MAX_AHEAD, MAX_BEHIND, MAX_SIZE, RULE_K
 use crate::description::{Changelog, StoreDescription};
 use crate::error::StreamsError;
 
-/// How often, and at which pace, a broker is asked whether it has learnt of a new config.
+/// The attempts and interval when polling for a config change to reach a broker.
 const SPREAD_CHECKS: usize = 50;
 const SPREAD_PAUSE: Duration = Duration::from_millis(20);
 
@@ -61,8 +60,8 @@ pub(super) async fn fit(app: &Application) -> Result<BTreeMap<usize, i64>, Strea
     Ok(stores().filter_map(retention).collect())
 }
 
-/// Returns the configs that say which records a topic takes, if the application may describe it. An
-/// internal topic may be younger than [`fit`], so its limits on timestamps are lifted first.
+/// Returns the configs that limit which records a topic accepts, if describable. An internal
+/// topic's timestamp limits are lifted first, since it may be newer than [`fit`].
 pub(super) async fn configs_for_writing(app: &Application, topic: &str, is_internal: bool) -> Option<Properties> {
     let configs = rule_configs(app, topic).await?;
     let lifts = BTreeMap::from([(ConfigResource::topic(topic), time_lifts(app, &configs))]);
@@ -119,7 +118,7 @@ fn changelog(store: &StoreDescription) -> Option<&str> {
     }
 }
 
-/// Reads a limit, of which -1 is the highest.
+/// Parses a limit, where -1 means unlimited.
 fn limit(text: &str) -> Option<i64> {
     text.parse().ok().map(|limit| if limit == -1 { i64::MAX } else { limit })
 }
@@ -135,7 +134,7 @@ async fn describe(app: &Application, topics: impl Iterator<Item = &str>) -> Resu
     for (ConfigResource { name, .. }, entries) in app.admin.describe_configs(&resources, Some(&keys), false, false).await {
         match entries {
             Ok(entries) => drop(found.insert(name, entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())),
-            // It is so new that it has this topology's configs.
+            // A topic this new was created with the current configs.
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {}
             Err(error) => match failed(format_args!("cannot check that {name} keeps its records for long enough"), &error) {
                 passing @ StreamsError::Unavailable(_) => return Err(passing),
@@ -146,7 +145,7 @@ async fn describe(app: &Application, topics: impl Iterator<Item = &str>) -> Resu
     Ok(found)
 }
 
-/// Raises one config of a topic. A refusal is an error if the config is below `needed`.
+/// Raises one config of a topic. A rejection is an error if the config is below `needed`.
 async fn raise(
     app: &Application,
     configs: Option<&mut Properties>,

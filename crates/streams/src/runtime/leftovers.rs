@@ -1,4 +1,4 @@
-//! Refuses a topology that would abandon the records in a repartition topic of its predecessor.
+//! Rejects a topology change that would strand records in an old repartition topic.
 //!
 //! The inputs' offsets are past those records, so nothing would ever process them. Lag alone does not
 //! tell whether there are any, because markers and aborted records take offsets too.
@@ -59,8 +59,7 @@ pub(super) async fn refuse(app: &Application, former: &[&str]) -> Result<(), Str
     Ok(())
 }
 
-/// Waits until no open transaction has an offset of the group in these topics. A listing of all
-/// offsets does not wait for the first one of a partition, but leaves it out.
+/// Waits for pending transactional offsets. Listing all offsets would omit a pending first one.
 pub(super) async fn await_pending_offsets(app: &Application, topics: &[String]) -> Result<(), StreamsError> {
     let partitions = Vec::from_iter(partitions_of(app, topics).await?.into_keys());
     if !partitions.is_empty() {
@@ -75,7 +74,7 @@ async fn partitions_of(app: &Application, names: &[String]) -> Result<BTreeMap<T
     if names.is_empty() {
         return Ok(partitions);
     }
-    // A failure shows again below.
+    // Any error resurfaces below.
     drop(app.cluster.refresh(Topics::Named(names), AutoCreate::Never).await);
     for (name, topic) in app.cluster.topics(names, AutoCreate::Never).await.map_err(|error| failed("cannot look up the topics", &error))? {
         let topic = match topic {

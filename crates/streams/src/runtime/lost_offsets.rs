@@ -12,11 +12,11 @@ use super::topology_change::Offsets;
 use super::work::{Input, Work};
 
 const START_OVER: &str = "To start over, reset the application or create the query again";
-/// A warning names so many partitions.
+/// The maximum number of partitions listed in a warning.
 const SHOWN_INPUTS: usize = 8;
 
-/// Returns whether tasks go on at the process's copy. A program without state does not, because
-/// people delete its group to have it start over, and that cannot be told from an expiry.
+/// Whether tasks resume from the local offset file. Stateless programs do not: users reset them by
+/// deleting the group, which looks the same as expiry.
 pub(super) fn uses_copy(app: &Application) -> bool {
     app.settings.host.is_some() || app.description().subtopologies.iter().any(|it| !it.global && !it.stores.is_empty())
 }

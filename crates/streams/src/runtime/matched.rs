@@ -1,4 +1,4 @@
-//! What the threads of an application know of the topics that match its patterns.
+//! Shared state about the topics that match an application's patterns.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +9,6 @@ use tokio::sync::Notify;
 
 use crate::naming::PatternInput;
 
-/// What one look at the cluster has found.
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) matched: BTreeMap<String, PatternInput>,
@@ -20,14 +19,13 @@ pub(super) struct Found {
 #[derive(Default)]
 pub(super) struct Patterns {
     pub(super) found: Mutex<Found>,
-    /// The topics that matched at the first look.
+    /// The topics that matched at startup.
     pub(super) first_topics: OnceLock<BTreeSet<String>>,
     pub(super) is_changing: AtomicBool,
     pub(super) must_look: Notify,
     /// Since the last change, the group was seen to have other matching topics.
     pub(super) has_waited: AtomicBool,
-    /// Since the last change, the group has refused the process for no reason that patterns
-    /// explain.
+    /// Since the last change, the group rejected the process for a reason unrelated to patterns.
     pub(super) was_refused: AtomicBool,
 }
 
@@ -50,7 +48,7 @@ impl Patterns {
         self.is_changing.load(Ordering::SeqCst)
     }
 
-    /// Asks for a look at the topics. Returns false if no pattern has any.
+    /// Requests a refresh of the matching topics. Returns false if no pattern has any.
     pub(super) fn look_soon(&self) -> bool {
         self.must_look.notify_one();
         !self.found().matched.is_empty()

@@ -1,7 +1,6 @@
 //! The loop of one thread: it follows its assignment, restores, processes and commits.
 //!
-//! A member of the group gets its tasks from its seat. The member for global tables, and that of an
-//! application without a group, have a task for every partition.
+//! Group members get assigned tasks. Global and groupless members run one for every partition.
 //!
 //! Source: `StreamThread`, `TaskManager`, `GlobalStreamThread`.
 
@@ -34,7 +33,7 @@ use super::writer::Writer;
 use crate::error::StreamsError;
 use crate::settings::Counters;
 
-/// The state of a task that has left is written and closed after this time.
+/// How long a revoked task's state stays open before it is written and closed.
 const PARKED_FOR: Duration = Duration::from_secs(30);
 const CHORES_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -46,7 +45,7 @@ impl Wake for WakeMember {
     }
 }
 
-/// Work on the threads for I/O that wakes the member when it is done. Dropping it ends it.
+/// A background job on the I/O threads. Wakes the member when done; cancelled on drop.
 struct Job<T>(oneshot::Receiver<T>);
 
 impl<T: Send + 'static> Job<T> {
@@ -69,21 +68,20 @@ impl<T: Send + 'static> Job<T> {
     }
 }
 
-/// What the chores have found out.
 struct Findings {
     /// The committed offsets that standbys follow.
     committed: Offsets,
     has_spare_group: bool,
-    /// It is time to commit all offsets again, and the coordinator has just answered.
+    /// All offsets are due to be recommitted, and the coordinator is reachable.
     must_renew: bool,
 }
 
 struct Member {
     app: Arc<Application>,
-    /// Its place among the application's members.
+    /// Its index among the application's members.
     number: usize,
     is_global: bool,
-    /// How many operators have been told that the input has ended.
+    /// The number of operators that have been flushed at the end of input.
     endings: usize,
     works: Works,
     /// The tasks that it has, or is opening.
@@ -91,17 +89,17 @@ struct Member {
     opening: Option<Job<Result<Vec<Work>, StreamsError>>>,
     chores: Option<Job<Findings>>,
     input: Arc<PartitionReader>,
-    /// There is one while a task restores or stands by.
+    /// The changelog reader, present while there are restoring or standby tasks.
     changelogs: Option<Arc<PartitionReader>>,
     committed_at: Option<Instant>,
     chores_at: Instant,
     purged_at: Instant,
     restores_logged_at: Instant,
-    /// When all tasks last had to commit, so that the offsets of quiet ones do not expire.
+    /// When all offsets were last recommitted, which keeps those of idle tasks from expiring.
     renewed_at: Instant,
     has_renewed: bool,
     has_spare_group: bool,
-    /// Set from a start over until the next success.
+    /// Set from a restart until the next success.
     failures: Option<Restarts>,
     /// What the tasks have counted and committed since the last publication.
     counters: Counters,
@@ -158,7 +156,7 @@ fn reader(app: &Application, config: &ClientConfig, name: &str) -> Result<Arc<Pa
 impl Member {
     async fn work(&mut self) -> Result<(), StreamsError> {
         loop {
-            // These futures exist before the turn looks, so that no response is missed.
+            // Create these futures before polling, so that no wake-up is missed.
             let (input, changelogs) = (Arc::clone(&self.input), self.changelogs.clone());
             let (fetched, logged) = (input.changed(), changelogs.as_ref().unwrap_or(&input).changed());
             let is_stopping = self.app.ending.borrow().is_stopping || (!self.is_global && self.app.patterns.is_changing());
@@ -186,7 +184,7 @@ impl Member {
         }
     }
 
-    /// Does a little of everything that is due. Returns whether more may be due at once.
+    /// Runs one loop iteration. Returns whether more work may be ready at once.
     async fn turn(&mut self) -> Result<bool, StreamsError> {
         let mut is_busy = self.follow_assignment().await?;
         if let Some(error) = self.input.take_error().or_else(|| self.changelogs.as_ref()?.take_error()) {
@@ -211,7 +209,7 @@ impl Member {
             let is_held_back = self.works.is_held_back(id);
             let Some(work) = self.works.all.get_mut(&id) else { continue };
             if is_held_back {
-                // It must not wait for records that it will not get, since others may wait for it.
+                // The task must not wait for records that will not come: others may wait for it.
                 work.inputs.iter().for_each(|input| work.task.set_lag(input.index, Some(0)));
             } else {
                 work.feed(&self.input, self.app.mode == Mode::UntilEnd && !self.is_global)?;
@@ -236,7 +234,7 @@ impl Member {
         Ok(self.note_ends(is_busy)? || is_busy)
     }
 
-    /// Returns when the clock alone gives the member something to do.
+    /// Returns the next timer deadline.
     fn next_turn(&self) -> Instant {
         let (now, now_ms) = (Instant::now(), self.app.clock.now_ms());
         let running = self.works.all.values().filter(|work| work.is_running() && (self.is_global || self.app.may_process()));
@@ -254,7 +252,7 @@ impl Member {
     }
 
     fn commit_interval(&self) -> Duration {
-        // A row of a global table counts only once it is in the state.
+        // Global table rows are visible only after a commit.
         if self.is_global { Duration::ZERO } else { self.app.config.commit_interval }
     }
 
@@ -380,7 +378,7 @@ impl Member {
         Ok(is_busy)
     }
 
-    /// Drops tasks with all that they have not committed.
+    /// Drops the matching tasks and their uncommitted work.
     fn close(&mut self, leaves: impl Fn(&Work) -> bool) {
         self.check_retentions();
         for (id, mut work) in self.works.all.extract_if(.., |_, work| leaves(work)) {
@@ -400,7 +398,7 @@ impl Member {
         }
     }
 
-    /// Goes back to the last commit and joins again, unless that has not helped for too long.
+    /// Rolls back to the last commit and rejoins, or fails after `task.timeout.ms`.
     async fn start_over(&mut self, reason: String) -> Result<(), StreamsError> {
         let (count, since) = self.failures.as_ref().map_or((0, Instant::now()), |restarts| (restarts.count, restarts.since));
         if count >= 2 && since.elapsed() >= self.app.config.task_timeout {
@@ -416,8 +414,7 @@ impl Member {
         Ok(())
     }
 
-    /// Acts on inputs that have been read as far as they went at the start. Returns whether that
-    /// has made more work.
+    /// Handles inputs that reached their initial end offsets. Returns whether that made more work.
     fn note_ends(&mut self, is_busy: bool) -> Result<bool, StreamsError> {
         let has_all = self.target.is_some() && self.opening.is_none();
         if !has_all
@@ -486,9 +483,8 @@ impl Member {
         }
         let standbys = self.works.all.values().filter(|work| work.role == TaskRole::Standby);
         let followed: Vec<_> = standbys.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
-        // An offset of a streams group expires by the time of its commit, as soon as the group is
-        // empty. A quiet partition would lose it in a restart, and be processed again.
-        // The first time is soon after the start, since no run may last as long as the interval.
+        // Offsets expire by commit time once the group is empty, so a restart would reprocess idle
+        // partitions. Renew them soon after startup too, in case no run lasts a full interval.
         let is_first_due = !self.has_renewed
             && self.works.all.values().all(|work| work.role != TaskRole::Restoring)
             && self.works.all.values().flat_map(|work| &work.inputs).any(|input| input.committed.offset > 0);
@@ -504,7 +500,7 @@ impl Member {
             {
                 tracing::warn!(application = app.id, "cannot delete the processed records of {partition}, which keeps growing: {error}");
             }
-            // Without a group, nobody else tells of a new partition.
+            // Without a group, new partitions must be discovered here.
             drop(opening::topics(&app, is_global, app.mode == Mode::Alone).await);
             let has_spare_group = had_spare_group && !topology_change::finish(&app).await.unwrap_or(false);
             let Some(seat) = seat else { return Findings { committed: Offsets::new(), has_spare_group, must_renew: false } };
@@ -532,8 +528,7 @@ impl Member {
         }
     }
 
-    /// Renews offsets, moves the ends and times of standbys, and reads partitions that topics have
-    /// gained.
+    /// Renews offsets, updates the standbys' end offsets and times, and reads new partitions.
     fn heed(&mut self, findings: Findings) -> Result<(), StreamsError> {
         self.has_spare_group = findings.has_spare_group;
         if findings.must_renew {

@@ -1,7 +1,7 @@
-//! A thread's membership in the streams group: what its heartbeats say, and what it learns from them.
+//! A thread's streams group membership: heartbeat requests and responses.
 //!
-//! The heartbeats run on a thread for I/O, so that a slow closure does not stop them. They share a
-//! [`Seat`] with the member that works on the tasks.
+//! Heartbeats run on an I/O thread, so that slow closures cannot stop them. They share a [`Seat`]
+//! with the thread that runs the tasks.
 //!
 //! Invariants: a task is reported gone only after the member has committed and closed it. A member
 //! that has lost its tasks joins again only after it has dropped them all, and until then it commits
@@ -52,7 +52,7 @@ pub(super) struct Tasks {
     pub(super) standby: BTreeSet<TaskId>,
 }
 
-/// What a member and its heartbeats tell each other.
+/// The state that a member shares with its heartbeat task.
 pub(super) struct Seat {
     group_id: String,
     member_id: String,
@@ -66,13 +66,13 @@ pub(super) struct Seat {
 pub(super) struct SeatState {
     /// The last epoch that the coordinator has given. It stays when the member drops out.
     epoch: i32,
-    /// What the member should have; `None` until the group has an assignment.
+    /// The target assignment; `None` until the group has one.
     pub(super) target: Option<Tasks>,
     owned: Tasks,
     /// Why the member has to drop its tasks. Nothing is sent until it has done so.
     pub(super) lost: Option<String>,
     must_rejoin: bool,
-    /// When the member last looked.
+    /// When the member last polled this state.
     pub(super) seen_at: Instant,
 }
 
@@ -119,7 +119,7 @@ struct Membership {
     endpoints_epoch: i32,
     /// Since when the member has been waiting for an assignment.
     waits_since: Option<Instant>,
-    /// The code of what keeps the group from working, and since when.
+    /// The code of the problem that blocks the group, and when it began.
     problem: Option<(i16, Instant)>,
     /// The last warning, which is not repeated.
     warned: String,
@@ -165,8 +165,7 @@ pub(super) async fn run(app: Arc<Application>, seat: Arc<Seat>, leave: impl Futu
     heartbeats.leave().await;
 }
 
-/// Makes the member join again, which gets it its whole assignment, unless the group's description
-/// shows that it has not missed any. Never returns.
+/// Rejoins for a full assignment if the group's description suggests a missed one. Never returns.
 async fn check_assignments(app: &Application, seat: &Seat) {
     let ids = |tasks: &BTreeMap<String, Vec<i32>>| task_set(tasks.iter());
     loop {
@@ -229,8 +228,7 @@ impl HeartbeatProtocol for Membership {
         self.told = Some(owned);
         if self.epoch == 0 {
             let config = &self.app.config;
-            // A new tag makes the coordinator write a record even for a member that it knows. A former
-            // coordinator that is cut off cannot do that, so it never gets to tell old offsets.
+            // A new tag forces a write, so a zombie coordinator cannot serve stale offsets.
             let tag = ("ottla.join".to_owned(), format!("{:x}", Random::from_entropy().next_u64()));
             let tags = config.client_tags.clone().into_iter().chain([tag]);
             request.client_tags = Some(tags.map(|(key, value)| KeyValue { key, value, ..Default::default() }).collect());
@@ -267,7 +265,7 @@ impl HeartbeatProtocol for Membership {
 
         let mut state = self.seat.state();
         state.epoch = self.epoch;
-        // If the member has dropped its tasks meanwhile, this response is about its former self.
+        // The response is stale if the member has dropped its tasks meanwhile.
         if !state.must_rejoin {
             let tasks = |ids: &[ottla_client::protocol::messages::streams_group_heartbeat_response::TaskIds]| {
                 task_set(ids.iter().map(|ids| (&ids.subtopology_id, &ids.partitions)))
@@ -296,7 +294,7 @@ impl HeartbeatProtocol for Membership {
         if error.is_unsupported_version() {
             return ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into();
         }
-        // A broker makes its topic for groups when the first client asks for a coordinator.
+        // The first FindCoordinator request has to wait for `__consumer_offsets` to be created.
         if error.recovery().is_retriable() && self.has_lasted(ErrorCode::NetworkException.code(), Duration::from_secs(3)) {
             self.warn(format!("the group's coordinator cannot be reached, and the application keeps trying: {error}"));
         }

@@ -1,4 +1,4 @@
-//! The port at which an application shows its metrics and answers probes.
+//! An application's HTTP endpoint for metrics and health probes.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ impl MetricsPort {
         Ok(MetricsPort { host, socket: bound.map_err(unusable)? })
     }
 
-    /// Answers until the future is dropped.
+    /// Serves requests until the future is dropped.
     pub(super) async fn serve(self, app: Arc<Application>) {
         if let Ok(address) = self.socket.local_addr() {
             tracing::info!(application = app.id, "serving metrics at http://{address}/metrics");

@@ -11,13 +11,14 @@
 //! | `internal_topics`, `leftovers` | the internal topics that an earlier version has left |
 //! | `opening`, `restore`, `work`, `writer` | a task's start, its restore, its input and its output |
 //! | `first_start`, `offset_file`, `lost_offsets` | where a task begins if the group has no offset |
-//! | `topic_rules` | which records a topic refuses |
+//! | `topic_rules` | client-side record validation |
 //! | `watch`, `stalls`, `metrics` | why there is no progress, and what operators see |
 //! | `state`, `state_file`, `sorter`, `directory` | committed state, in memory and on disk |
 //!
 //! Invariant: the state of a task holds only what is committed, with the changelog offsets up to
-//! which it is complete. So every failure has one cure: drop the tasks with their uncommitted work,
-//! join again, and go on from the committed offsets and the tails of the changelogs.
+//! which it is complete. So every failure is handled the same way: drop the tasks with their
+//! uncommitted work, join again, and go on from the committed offsets and the tails of the
+//! changelogs.
 
 mod application;
 mod builder;

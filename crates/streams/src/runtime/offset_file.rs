@@ -1,4 +1,4 @@
-//! A process's own copy of the committed offsets, for the day when the group's are gone.
+//! A local backup of the committed offsets, in case the group loses them.
 //!
 //! Invariant: only committed offsets get here. So a task that starts at one misses no record. It
 //! repeats those that another process has taken since, or this one just before it was killed.
@@ -57,8 +57,8 @@ impl OffsetFile {
         OffsetFile { path, contents: Mutex::new(contents) }
     }
 
-    /// Keeps only the offsets of these topics, and returns those that were created again. If one of
-    /// them is internal, or all internal topics are new, the state is empty and no offset stays.
+    /// Retains only these topics, and returns those that were recreated. Drops all offsets if the
+    /// state is empty: an internal topic was recreated, or all are new.
     pub(super) fn fit(&self, owner: Option<String>, ids: &BTreeMap<&str, Uuid>, is_internal: impl Fn(&str) -> bool) -> Vec<String> {
         let mut contents = self.contents.lock();
         let mut before = std::mem::take(&mut contents.topics);
@@ -87,13 +87,13 @@ impl OffsetFile {
         Some(OffsetAndMetadata { offset, leader_epoch, metadata })
     }
 
-    /// Returns whether this process has committed an offset for an earlier topic of that name. A
-    /// commit has only the name, so the brokers take it for the new topic if that came first.
+    /// Whether this process committed the offset for a deleted topic of the same name. Commits
+    /// carry no topic id, so brokers may attribute one to the recreated topic.
     pub(super) fn is_of_earlier_topic(&self, partition: &TopicPartition, topic_id: Uuid, offset: &OffsetAndMetadata) -> bool {
         self.contents.lock().recent.get(partition).is_some_and(|(id, committed)| *id != topic_id && committed == offset)
     }
 
-    /// Takes an offset that the group has. Only those of the topics in [`OffsetFile::fit`] are saved.
+    /// Records a committed offset. Only topics passed to [`OffsetFile::fit`] are saved.
     pub(super) fn note(&self, partition: &TopicPartition, topic_id: Uuid, committed: &OffsetAndMetadata) {
         let mut contents = self.contents.lock();
         contents.recent.insert(partition.clone(), (topic_id, committed.clone()));
@@ -102,8 +102,7 @@ impl OffsetFile {
         }
     }
 
-    /// Takes all offsets of the group, because the first process to come back gets every task. They
-    /// may be older than a commit of this process.
+    /// Records all group offsets, since this process may get every task. They may be stale.
     pub(super) fn note_group(&self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) {
         let mut contents = self.contents.lock();
         for (partition, committed) in offsets {

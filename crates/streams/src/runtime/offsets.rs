@@ -21,8 +21,7 @@ use crate::error::StreamsError;
 /// The version of OffsetCommit that has member epochs and names topics.
 const COMMIT_VERSION: i16 = 9;
 
-/// Repeats a request until it succeeds or its time is over. It goes to a leader of `topic`, or else
-/// to the group's coordinator.
+/// Retries a request to `topic`'s leader, or else the coordinator, until it times out.
 async fn retried<T, F: Future<Output = Result<T, ClientError>>>(
     app: &Application,
     topic: Option<&str>,
@@ -85,9 +84,8 @@ pub(super) async fn commit(app: &Application, seat: &Seat, offsets: &Offsets) ->
     retried(app, None, attempt).await
 }
 
-/// Takes the leaders of these partitions from the group's coordinator. A broker that is cut off
-/// from the controller still names itself, and tells the old ends of its logs. The coordinator is
-/// not such a broker, since it has just written the member's assignment.
+/// Gets partition leaders from the coordinator, which has just written the assignment. A broker cut
+/// off from the controller could report stale leaders and end offsets.
 pub(super) async fn learn_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), StreamsError> {
     if partitions.is_empty() {
         return Ok(());
@@ -114,7 +112,7 @@ async fn ask_for_leaders(app: &Application, partitions: &[TopicPartition]) -> Re
     Ok(())
 }
 
-/// Returns a partition's leader and its epoch. Those of another topic of that name do not count.
+/// Returns a partition's leader and epoch, if the topic id matches.
 fn leader_in(response: &MetadataResponse, topic_id: Uuid, partition: i32) -> Option<(i32, i32)> {
     let topic = response.topics.iter().find(|topic| topic.topic_id == topic_id)?;
     topic.partitions.iter().find(|it| it.partition_index == partition).map(|it| (it.leader_id, it.leader_epoch))

@@ -1,6 +1,6 @@
-//! Prepares new tasks: finds where each input starts, and whether the local state fits the changelogs.
+//! Opens new tasks: finds their starting offsets, and validates local state against changelogs.
 //!
-//! This runs beside the thread's other tasks, because it may wait for an open transaction.
+//! This runs in the background, because it may wait for an open transaction.
 //!
 //! Invariant: the committed offsets are read before the ends of the changelogs. Once the offsets are
 //! stable, every record of the transaction that committed them is before those ends.
@@ -41,7 +41,7 @@ pub(super) async fn topics(app: &Application, global: bool, must_be_fresh: bool)
     let mut names: Vec<String> = app.topics(global).collect_set().into_iter().map(str::to_owned).collect();
     names.extend(if global { Vec::new() } else { app.patterns.topics() });
     if must_be_fresh {
-        // A failure shows again below.
+        // Any error resurfaces below.
         drop(app.cluster.refresh(Topics::Named(&names), AutoCreate::Never).await);
     }
     let found = app.cluster.topics(&names, AutoCreate::Never).await.map_err(|error| failed("cannot look up the topics", &error))?;
@@ -64,9 +64,8 @@ fn missing(topic: &str) -> StreamsError {
     StreamsError::Cluster(format!("the topic {topic} does not exist; create it, and start the application again"))
 }
 
-/// Returns all tasks of the global sub-topologies or of the others, for a member without a group.
-/// There a repartition topic is a queue in memory, with as many partitions as the topics that it is joined
-/// or merged with, so that equal keys meet.
+/// Returns all global or all other tasks, for a member without a group. Its repartition topics are
+/// in-memory queues, co-partitioned with the topics that they are joined or merged with.
 pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, StreamsError> {
     let partitions = &mut app.status().partitions;
     let mut tasks = Tasks::default();
@@ -168,7 +167,8 @@ impl Opening {
                 }
                 if known.is_none() || !(first..=end).contains(&start.offset) {
                     let offset = if is_active { self.reset(work.id, index, &partition, known, (first, end)).await? } else { first };
-                    // Even in an empty partition: a second reset to the end would skip what has come since.
+                    // Commit even for an empty partition: a second reset to the end would skip new
+                    // records.
                     let may_skip = is_active && self.seat.is_some() && self.policy(work.id, index, &partition) != OffsetReset::Earliest;
                     work.must_commit |= known.is_some() || offset != first || may_skip;
                     start = OffsetAndMetadata { offset, leader_epoch: None, ..start };
@@ -218,7 +218,7 @@ impl Opening {
         }
     }
 
-    /// Takes the offsets of deleted topics from those of the group, and has their tasks replace them.
+    /// Removes the group's offsets for deleted topics, and makes their tasks commit new ones.
     fn drop_outdated(&self, works: &mut [Work], in_group: &mut Offsets) {
         for work in works {
             for Input { partition, topic_id, .. } in &work.inputs {
@@ -230,8 +230,7 @@ impl Opening {
         }
     }
 
-    /// Returns the offset of each input that has one in the group, in the process's file or at the
-    /// host, and then those that only the file has.
+    /// Returns the offsets from the group, the local file or the host, and those only in the file.
     fn stored_offsets(&self, works: &[Work], in_group: &Offsets) -> (Offsets, Offsets) {
         let (mut stored, mut copied) = (Offsets::new(), Offsets::new());
         for work in works {
@@ -375,7 +374,7 @@ impl Opening {
         Ok(offset)
     }
 
-    /// Moves the logs of tasks that share one state to its checkpoints, or empties the state.
+    /// Resumes the changelogs of tasks with one state from its checkpoints, or clears that state.
     fn use_checkpoints(&self, works: &mut [Work], epoch_ends: &Listed) -> Result<(), StreamsError> {
         let (app, now_ms) = (&self.app, self.app.clock.now_ms());
         let Some((state, id)) = works.first().map(|work| (Arc::clone(&work.state), work.id)) else { return Ok(()) };
@@ -417,8 +416,7 @@ impl Opening {
     }
 }
 
-/// Returns where the states of the tasks stand in their logs. A log that was cut and has grown again
-/// differs from the old one only by its leader epochs.
+/// Returns the checkpointed offsets with their leader epochs, which reveal log truncation.
 fn checkpoints_of(works: &[Work]) -> Offsets {
     let mut offsets = Offsets::new();
     for work in works {

@@ -22,11 +22,11 @@ use crate::description::TopicDescription;
 use crate::error::StreamsError;
 use crate::task::Task;
 
-/// The longest time between two looks at the cluster's topics.
+/// The maximum interval between topic list refreshes.
 const LOOK_AFTER: Duration = Duration::from_secs(10);
-/// The shortest such time, and the pause of a process that waits for the others.
+/// The minimum refresh interval, and the backoff while waiting for other processes.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long the group may miss a topic, which gives the application time to stop reading it.
+/// How long a missing source topic is tolerated, so that the application can drop it.
 pub(super) const MISSING_FOR: Duration = Duration::from_secs(20);
 
 /// Finds the topics to start with. A group needs one for each sub-topology, so this may wait.
@@ -105,7 +105,7 @@ async fn look(app: &Application) -> Result<Found, StreamsError> {
     Ok(found)
 }
 
-/// Returns the topology for the group, with the topics that match in the place of each pattern.
+/// Returns the group's topology, with each pattern expanded to its matching topics.
 ///
 /// It fixes the size of each repartition topic. Otherwise the brokers would want it as wide as the
 /// widest input, and stop the application when a wider topic appears.
@@ -115,7 +115,7 @@ pub(super) fn group_topology(app: &Application) -> Topology {
         return topology;
     }
     let existing = |topic: &str| found.partitions.get(topic).copied().filter(|count| *count > 0);
-    // The brokers report joined topics that do not fit.
+    // The brokers report co-partitioning errors.
     let computed = description.partition_counts(|topic| existing(topic).unwrap_or(1)).unwrap_or_default();
     for subtopology in &mut topology.subtopologies {
         let matched = found.matched.iter().filter(|(_, (id, _))| id.to_string() == subtopology.subtopology_id);
@@ -129,8 +129,7 @@ pub(super) fn group_topology(app: &Application) -> Topology {
     topology
 }
 
-/// Returns the inputs of a task with their indexes, after it has got one for each topic that
-/// matches.
+/// Adds a task input for each matching topic, and returns all inputs with their indexes.
 pub(super) fn inputs(app: &Application, subtopology: usize, task: &mut Task) -> Vec<(usize, TopicDescription)> {
     let described = &app.description().subtopologies[subtopology].inputs;
     let mut inputs: Vec<_> = described.iter().cloned().enumerate().collect();
@@ -140,8 +139,7 @@ pub(super) fn inputs(app: &Application, subtopology: usize, task: &mut Task) -> 
     inputs
 }
 
-/// Notes for each pattern the number of partitions of its widest topic, which is its number of
-/// tasks.
+/// Records each pattern's task count: the partition count of its largest topic.
 pub(super) fn note_partitions(app: &Application) {
     let (matched, description) = (app.patterns.found().matched.clone(), app.description());
     let partitions = &mut app.status().partitions;
@@ -152,8 +150,8 @@ pub(super) fn note_partitions(app: &Application) {
     }
 }
 
-/// Waits a moment and returns true, if the group's other members may only have another list of the
-/// topics that match. One side then notices that its list is old. `theirs` are the group's inputs.
+/// Backs off and returns true if the members may differ only by a stale list of matching topics.
+/// `theirs` are the group's source topics.
 pub(super) async fn wait_for_others(app: &Application, theirs: BTreeSet<String>) -> bool {
     if app.description().patterns().next().is_none() {
         return false;

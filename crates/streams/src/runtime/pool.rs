@@ -89,8 +89,7 @@ impl Pool {
         &self.io.handle
     }
 
-    /// Runs a future that calls closures or waits for the disk. What it spawns, its timers and its
-    /// sockets belong to the threads for I/O.
+    /// Runs a blocking future on the task threads. Its spawns and I/O use the I/O threads.
     pub(super) fn spawn_work(&self, host: Option<Arc<dyn Host>>, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         let (io, mut work) = (self.io.handle.clone(), Box::pin(work));
         self.work.handle.spawn(poll_fn(move |context| {

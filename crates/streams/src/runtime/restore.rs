@@ -22,24 +22,24 @@ use crate::description::{Changelog, Description, StoreKind};
 use crate::error::StreamsError;
 use crate::task::Task;
 
-/// So many sorted runs are merged at once. An interrupted restore goes on from its last merge.
+/// The maximum sorted runs per merge. An interrupted restore resumes from its last merge.
 const MAX_RUNS: usize = 128;
 
-/// One partition that the state of a task is made from.
+/// A changelog partition from which a task's state is restored.
 pub(super) struct Log {
     /// The name of its checkpoint.
     pub(super) name: String,
     pub(super) partition: TopicPartition,
     pub(super) topic_id: Uuid,
     pub(super) stores: Vec<usize>,
-    /// It is an input of the task.
+    /// Whether it is a source topic that serves as the changelog.
     pub(super) is_source: bool,
     /// The next offset to read.
     pub(super) position: i64,
-    /// That of the last batch that the state contains, if it is known.
+    /// The leader epoch of the last restored batch, if known.
     pub(super) leader_epoch: Option<i32>,
     pub(super) end: i64,
-    /// `Some` if the records are plain rows, which need no look at the store.
+    /// `Some` if the records can be bulk-loaded without reading the store.
     sorter: Option<Sorter>,
     /// What was fetched beyond the end of a source topic.
     ahead: Option<(ConsumerRecord, Box<Batches>)>,
@@ -92,7 +92,7 @@ impl Log {
     /// Returns why state with this checkpoint cannot be brought up to date. The log starts at
     /// `position`, and the checkpoint's leader epoch ends at `epoch_end` if the log has had it.
     pub(super) fn misfit(&self, checkpoint: &Checkpoint, epoch_end: Option<i64>, now_ms: i64, config: &Config) -> Option<&'static str> {
-        // The checkpoint of a transaction is at its marker, which no state needs.
+        // A transaction's checkpoint points at its commit marker, which need not be restored.
         let needed = checkpoint.offset + i64::from(config.exactly_once && !self.is_source);
         let age = Duration::from_millis(now_ms.saturating_sub(checkpoint.at_ms).max(0).unsigned_abs());
         if checkpoint.topic_id != self.topic_id {

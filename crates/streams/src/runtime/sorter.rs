@@ -12,7 +12,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// The length that stands for a deletion.
+/// The value length that marks a tombstone.
 const DELETED: u32 = u32::MAX;
 /// The lengths of key and value, which come before their bytes.
 const HEADER: usize = 8;
@@ -86,7 +86,7 @@ impl Sorter {
         Ok(())
     }
 
-    /// Moves the writes in memory to a file that is created at `path` and loses its name at once.
+    /// Spills the buffered writes to a file that is created at `path` and unlinked at once.
     pub(super) fn spill(&mut self, path: &Path) -> io::Result<()> {
         if self.index.is_empty() {
             return Ok(());

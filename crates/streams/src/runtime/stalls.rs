@@ -8,16 +8,16 @@ use tokio::time::Instant;
 
 /// A write, a commit or a series of restarts that takes longer is a stall.
 pub(super) const WRITE_PATIENCE: Duration = Duration::from_secs(5);
-/// So is a task that stands still for longer with a lag, and a thread that has no assignment.
+/// A lagging task without progress, or a thread without an assignment, stalls after this time.
 pub(super) const TASK_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The times that a thread has started over without a success in between.
+/// A thread's consecutive restarts.
 #[derive(Clone)]
 pub(super) struct Restarts {
     pub(super) count: u32,
     pub(super) since: Instant,
     pub(super) last_at: Instant,
-    /// That of the last one.
+    /// The reason for the latest restart.
     pub(super) reason: String,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Stalls {
     /// What each thread has been waiting for too long.
     pub(super) of_threads: BTreeMap<usize, String>,
     pub(super) of_inputs: Option<String>,
-    /// What the heartbeats have last logged, until the group is well again.
+    /// The last heartbeat warning, until the group recovers.
     pub(super) group_warning: Option<String>,
 }
 
@@ -41,7 +41,7 @@ impl Stalls {
         self.outputs.remove(&thread);
     }
 
-    /// Returns the most telling reason why there is no progress.
+    /// Returns the most informative reason for the stall.
     pub(super) fn cause<'a>(&self, mut restarts: impl Iterator<Item = &'a Restarts>) -> Option<String> {
         // A thread that has stopped failing may need a long restore before its next commit.
         let keeps_failing =

@@ -25,12 +25,12 @@ pub(super) const SYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// State below both limits is restored so quickly that it gets no file.
 const SMALL_BYTES: usize = 1 << 20;
 const SMALL_WRITES: usize = 20_000;
-/// What an entry takes in memory besides its bytes.
+/// The per-entry memory overhead.
 const ENTRY_BYTES: usize = 96;
 
 #[derive(Default)]
 struct Rows {
-    /// `None` hides a row of the file.
+    /// Recent writes. `None` is a tombstone for a row in the file.
     recent: BTreeMap<Blob, Option<Blob>>,
     table: Option<Table>,
 }
@@ -52,7 +52,7 @@ pub(super) struct TaskState {
     /// By the index of the store.
     rows: RwLock<Vec<Rows>>,
     disk: Mutex<Disk>,
-    /// Counts how often the task has stopped being active here.
+    /// Incremented whenever the task stops being active here, which invalidates leases.
     terms: AtomicU64,
     /// False if no later process can use the file.
     is_kept: bool,
@@ -102,8 +102,7 @@ impl TaskState {
         self.rows.read()
     }
 
-    /// Runs work on the file. redb may panic on a damaged page, and a task would take that for the
-    /// fault of a record.
+    /// Catches redb's panics on corrupt pages, which a task would blame on the current record.
     fn guarded<T>(&self, work: impl FnOnce() -> FileResult<T>) -> Result<T, StreamsError> {
         let outcome = catch_unwind(AssertUnwindSafe(work)).map_err(|_| "it is damaged".to_owned());
         let outcome = outcome.and_then(|outcome| outcome.map_err(|error| error.to_string()));
@@ -251,7 +250,7 @@ impl TaskState {
     fn read_from(&self, file: &StateFile) -> FileResult<()> {
         let fresh = self.description.stores.iter().map(|store| Ok(Rows { recent: BTreeMap::new(), table: file.rows(&store.name)? }));
         let fresh = fresh.collect::<FileResult<_>>()?;
-        // The old rows are freed after the lock.
+        // Free the old rows after releasing the lock.
         let _old = std::mem::replace(&mut *self.rows.write(), fresh);
         Ok(())
     }

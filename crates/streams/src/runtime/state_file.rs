@@ -1,7 +1,6 @@
 //! The file of one task: a table of redb for each store, and the checkpoints of its changelogs.
 //!
-//! Invariant: rows and checkpoints change in one transaction, so after a crash the file is a state
-//! that the task once had.
+//! Invariant: rows and checkpoints change atomically, so the file is consistent after a crash.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,28 +18,26 @@ type Bytes = &'static [u8];
 pub(super) type Table = ReadOnlyTable<Bytes, Bytes>;
 pub(super) type FileResult<T> = Result<T, redb::Error>;
 
-/// The number is that of the format. A file with another one is not used.
+/// The name includes the format version. Files of other versions are not used.
 const CHECKPOINTS: TableDefinition<'_, Bytes, Bytes> = TableDefinition::new("checkpoints 1");
 
 /// How much of a changelog the state contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
     pub(super) topic_id: Uuid,
-    /// The first offset that it may lack.
+    /// The next offset to restore.
     pub(super) offset: i64,
     /// When the state reached that offset.
     pub(super) at_ms: i64,
-    /// That of the last batch that was read. A producer does not learn it for what it writes.
+    /// The leader epoch of the last batch read. It is unknown for produced records.
     pub(super) leader_epoch: Option<i32>,
 }
 
-/// By a text that names the changelog's partition, and the stores that it fills with their kinds
-/// and retentions.
+/// Keyed by the changelog partition plus its stores' names, kinds and retentions.
 pub(super) type Checkpoints = BTreeMap<String, Checkpoint>;
 
 pub(super) struct StateFile(Database);
 
-/// One transaction of a file.
 pub(super) struct Change(WriteTransaction);
 
 impl StateFile {
@@ -92,7 +89,7 @@ impl Change {
         })?)
     }
 
-    /// Commits. Without `syncs` a crash takes the file back to its last commit with it.
+    /// Commits. Without `syncs`, a crash reverts to the last synced commit.
     pub(super) fn commit(mut self, checkpoints: &Checkpoints, syncs: bool) -> FileResult<()> {
         let mut table = self.0.open_table(CHECKPOINTS)?;
         for (name, Checkpoint { topic_id, offset, at_ms, leader_epoch }) in checkpoints {

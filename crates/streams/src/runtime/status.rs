@@ -1,4 +1,4 @@
-//! What a running application tells about itself.
+//! The status types of a running application.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ pub enum StreamsState {
     Rebalancing,
     /// A task or a global table has yet to catch up with its changelog.
     Restoring,
-    /// Every task that this process has is at work. It may have none.
+    /// All tasks of this process, if any, are running.
     Running,
     /// It has ended without an error.
     Stopped,
@@ -46,11 +46,11 @@ impl fmt::Display for TaskId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TaskRole {
-    /// It processes records.
+    /// The task processes records.
     Active,
-    /// It will, when it has read the changelogs.
+    /// The task restores its state from the changelogs, and then becomes active.
     Restoring,
-    /// It follows the changelogs, so that it can take over quickly.
+    /// The task follows the changelogs, so that it can take over quickly.
     Standby,
     /// It fills a global table.
     Global,
@@ -60,20 +60,19 @@ pub enum TaskRole {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TaskStatus {
-    /// Which task it is.
+    /// The task's id.
     pub id: TaskId,
-    /// What this process does with it.
+    /// The task's role in this process.
     pub role: TaskRole,
     /// What the task reads: its changelogs while it restores or stands by, and else its inputs.
     pub inputs: Vec<InputStatus>,
     /// The largest timestamp that the task has seen.
     pub stream_time: Option<i64>,
-    /// What the task has logged about late or misplaced records, lost offsets, and changelogs that
-    /// lose rows.
+    /// The task's warnings about late or misplaced records, lost offsets and changelog retention.
     pub warnings: Vec<String>,
 }
 
-/// How far a task has come in one topic.
+/// A task's progress in one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InputStatus {
@@ -81,7 +80,7 @@ pub struct InputStatus {
     pub topic: String,
     /// The offset up to which the task has committed or restored.
     pub offset: i64,
-    /// The end of the partition, as a broker has last said.
+    /// The partition's last known end offset.
     pub end_offset: i64,
 }
 

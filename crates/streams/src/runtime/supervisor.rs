@@ -13,12 +13,12 @@ use super::status::StreamsState;
 use super::{member, patterns};
 use crate::error::StreamsError;
 
-/// Runs the members, of which the first `workers` are not for global tables, and then closes the
-/// state. The tasks in `beside` run for as long.
+/// Runs the members and then closes the state. The first `workers` members are not global. The
+/// background tasks in `beside` end with them.
 pub(super) async fn supervise(app: Arc<Application>, workers: usize, mut beside: JoinSet<()>) {
     tokio::join!(run_workers(&app, workers), run_members(&app, workers..app.wakes.len(), true));
     let mut global = app.global.as_ref().map_or(Ok(()), |global| global.close());
-    // Once the log has grown again, the next start could not tell that the file does not fit it.
+    // Discard truncated global state now: the next start could not detect it once the log regrows.
     if app.status().is_global_truncated {
         global = global.and(app.global.as_ref().map_or(Ok(()), |global| global.clear()));
     }
@@ -29,8 +29,7 @@ pub(super) async fn supervise(app: Arc<Application>, workers: usize, mut beside:
     app.state.send_replace(if app.ending.borrow().error.is_some() { StreamsState::Failed } else { StreamsState::Stopped });
 }
 
-/// Runs the members that are not for global tables, again after each change, until the application
-/// ends.
+/// Runs the non-global members, restarting them whenever the matching topics change.
 async fn run_workers(app: &Arc<Application>, workers: usize) {
     if app.description().patterns().next().is_none() {
         return run_members(app, 0..workers, false).await;
@@ -57,7 +56,7 @@ async fn run_workers(app: &Arc<Application>, workers: usize) {
     }
 }
 
-/// Runs some of the members to their ends.
+/// Runs the given members until they finish.
 async fn run_members(app: &Arc<Application>, numbers: Range<usize>, are_global: bool) {
     let members = numbers.map(|number| {
         let own = Arc::clone(app);

@@ -1,7 +1,6 @@
-//! What a topic demands of each record, and the words for a record that it refuses.
+//! Client-side validation of records against topic configs, and errors for rejected records.
 //!
-//! A broker refuses a whole batch for one record, and that aborts a transaction. So what the
-//! topic's configs foretell is checked before a record is sent.
+//! One invalid record fails its batch and aborts the transaction, so records are checked first.
 //!
 //! Source: `LogValidator`; KIP-467, KIP-937.
 
@@ -18,9 +17,9 @@ const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 /// The configs that [`TopicRules::of`] reads.
 pub(super) const RULE_KEYS: [&str; 5] = [CLEANUP_POLICY, MAX_AHEAD, MAX_BEHIND, MAX_SIZE, TIMESTAMP_TYPE];
 
-/// An error shows so many bytes of a key.
+/// The maximum key bytes shown in an error.
 const SHOWN_BYTES: usize = 100;
-/// The producer says this of the valid records in a refused batch, with the code of invalid ones.
+/// The producer's message for valid records in a rejected batch. The error code is the same.
 const BESIDE_INVALID_RECORD: &str = "others in its batch are invalid";
 
 #[derive(Clone, Copy)]
@@ -80,15 +79,14 @@ pub(super) enum Flaw {
     Content,
 }
 
-/// Why one record cannot be written.
 pub(super) struct Refusal {
     pub(super) flaw: Flaw,
     pub(super) cause: String,
 }
 
 impl Refusal {
-    /// Reads the result of a record. Returns `None` unless a broker blames this very record. The
-    /// producer splits a batch that is too large until only one record is left.
+    /// Returns `None` unless the broker rejected this specific record. The producer splits an
+    /// oversized batch down to a single record.
     pub(super) fn of_broker(error: &ClientError) -> Option<Refusal> {
         let ClientError::Api(refusal) = error else { return None };
         let said = refusal.message().trim_end_matches('.');
@@ -96,7 +94,7 @@ impl Refusal {
             ErrorCode::MessageTooLarge => Flaw::Size,
             ErrorCode::InvalidTimestamp => Flaw::Time,
             ErrorCode::InvalidRecord if said.contains(BESIDE_INVALID_RECORD) => return None,
-            // The reason for a single record comes without a code of its own.
+            // Per-record errors have a message but no error code of their own.
             ErrorCode::InvalidRecord if said.starts_with("Timestamp ") => Flaw::Time,
             ErrorCode::InvalidRecord => Flaw::Content,
             _ => return None,
@@ -105,7 +103,7 @@ impl Refusal {
         Some(Refusal { flaw, cause: format!("The broker says: {said}.{cure}") })
     }
 
-    /// Returns the error that names the topic, the record's key, the cause and the cure.
+    /// Returns the error that names the topic, the record's key, the cause and the fix.
     pub(super) fn error(&self, topic: &str, is_internal: bool, key: Option<&[u8]>) -> ClientError {
         let which = key.map_or("without a key".to_owned(), |key| {
             let (shown, more) = (&key[..key.len().min(SHOWN_BYTES)], if key.len() > SHOWN_BYTES { "..." } else { "" });
@@ -125,7 +123,7 @@ impl Refusal {
     }
 }
 
-/// Returns whether an error follows from the refusal of some record, perhaps of another one.
+/// Whether an error was caused by a rejected record, possibly another one.
 pub(super) fn follows_refusal(error: &ClientError) -> bool {
     matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::InvalidTimestamp | ErrorCode::InvalidRecord))
 }

@@ -1,4 +1,4 @@
-//! Lets an application start with other topics than its group knows.
+//! Replaces the streams group when the topology's topics have changed.
 //!
 //! A streams group refuses another topology even when it is empty, so it has to be deleted, and its
 //! offsets with it. They are first copied to a spare group.
@@ -47,8 +47,8 @@ async fn delete(admin: &Admin, group: &str) -> Result<(), ClientError> {
     results.filter(|result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::GroupIdNotFound))).collect()
 }
 
-/// Replaces the empty group by one without a topology and with the same offsets. After this the
-/// caller tries to join again. `is_sure` says that it was refused a second time.
+/// Recreates the empty group with its offsets but no topology, so that the caller can rejoin.
+/// `is_sure` means that the join was rejected twice.
 pub(super) async fn make_room(app: &Application, is_sure: bool) -> Result<(), StreamsError> {
     let Ok(_one_thread_at_a_time) = app.changing_topology.try_lock() else {
         drop(app.changing_topology.lock().await);
@@ -64,7 +64,7 @@ pub(super) async fn make_room(app: &Application, is_sure: bool) -> Result<(), St
     };
     let (own, others): (Vec<_>, Vec<_>) = described.members.iter().partition(|it| it.process_id == app.directory.process_id.to_string());
     if !is_sure && !described.members.is_empty() {
-        // They may have replaced the group since the refusal.
+        // Other members may have replaced the group since the rejection.
         return Ok(());
     }
     let parts = described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
@@ -106,7 +106,7 @@ pub(super) async fn make_room(app: &Application, is_sure: bool) -> Result<(), St
 /// Returns the offsets that an unfinished change has left in the spare group.
 pub(super) async fn spare_offsets(app: &Application) -> Result<Offsets, ClientError> {
     match offsets_of(&app.admin, &spare_group(app)).await {
-        // Without the right to use the spare group, no change has begun.
+        // Without permission on the spare group, no change can have begun.
         Err(error) if error.is(ErrorCode::GroupAuthorizationFailed) || error.is(ErrorCode::GroupIdNotFound) => Ok(Offsets::new()),
         offsets => offsets,
     }

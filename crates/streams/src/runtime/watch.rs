@@ -1,7 +1,6 @@
 //! Notices that an application makes no progress, and finds out why.
 //!
-//! The clients retry for minutes before they return an error, and a thread that waits for them
-//! tells nothing. So each wait has a watch beside it, and the inputs' ends come from the brokers.
+//! Clients retry silently for minutes, so each wait has a watchdog, and end offsets are polled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use super::stalls::{TASK_PATIENCE, WRITE_PATIENCE};
 use super::status::{StreamsState, TaskId, TaskRole, TaskStatus};
 use crate::error::StreamsError;
 
-/// A write that waits is looked into at this pace, and its broker gets so long to tell the cause.
+/// The interval and timeout for diagnosing a blocked write.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const LOOK_WITHIN: Duration = Duration::from_secs(2);
 /// How often the brokers are asked for the ends of the inputs, and how long they may take.
@@ -68,7 +67,7 @@ async fn watch_write(app: &Application, thread: usize, what: &str, reported: &mu
     }
 }
 
-/// Returns what a broker knows to be wrong with a thread's topics. Fails if one was deleted.
+/// Diagnoses a thread's output topics from broker metadata. Fails if one was deleted.
 async fn hindrance(app: &Application, thread: usize) -> Result<String, StreamsError> {
     let outputs = app.status().stalls.outputs.get(&thread).cloned().unwrap_or_default();
     let names = Vec::from_iter(outputs.keys().cloned());
@@ -157,7 +156,7 @@ fn should_advance(app: &Application, task: &TaskStatus) -> bool {
     }
 }
 
-/// Asks the brokers how far each task that processes records could read.
+/// Fetches the end offsets of the inputs of all processing tasks.
 async fn learn_ends(app: &Application) -> Result<(), StreamsError> {
     let admin = Admin::new(app.cluster.until(Instant::now() + ENDS_WITHIN));
     let (tasks, mut ends) = (app.status().tasks(true), BTreeMap::new());
@@ -187,7 +186,7 @@ async fn learn_ends(app: &Application) -> Result<(), StreamsError> {
 
 /// A timeout is left out, since it would name the admin client's limit and not [`ENDS_WITHIN`].
 fn unknown_end(partition: &TopicPartition, error: ClientError) -> StreamsError {
-    let what = format!("no broker tells the end of {partition}");
+    let what = format!("no broker returned the end offset of {partition}");
     match error {
         ClientError::TimedOut { last: None, .. } => StreamsError::Unavailable(what),
         ClientError::TimedOut { last: Some(last), .. } => failed(what, &last),
@@ -200,7 +199,7 @@ fn unknown_end(partition: &TopicPartition, error: ClientError) -> StreamsError {
 struct Standstills(BTreeMap<TaskId, (i64, Instant)>);
 
 impl Standstills {
-    /// Takes a look at the tasks, and returns one that has stood still for `patience`.
+    /// Updates the tracked progress, and returns a task that has been stalled for too long.
     fn longest<'a>(&mut self, tasks: &'a [TaskStatus], now: Instant, patience: Duration) -> Option<&'a TaskStatus> {
         let before = std::mem::take(&mut self.0);
         for task in tasks.iter().filter(|task| task.lag() > 0) {

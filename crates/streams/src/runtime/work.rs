@@ -20,11 +20,11 @@ use crate::error::StreamsError;
 use crate::record::{Headers, Outputs};
 use crate::task::Task;
 
-/// The most records that a task takes before the thread looks at the clock and the other tasks.
+/// The maximum records that a task processes before yielding to timers and other tasks.
 pub(super) const MAX_SLICE: usize = 512;
-/// An input with so many bytes in its queue gets no further batch.
+/// The queue size at which an input stops taking batches.
 const QUEUE_BYTES: usize = 1 << 20;
-/// A slice that took longer is made smaller.
+/// The target duration of a slice. Slower slices are made smaller.
 const SLICE_TIME: Duration = Duration::from_millis(10);
 
 /// A partition that a task reads from the cluster.
@@ -35,7 +35,7 @@ pub(super) struct Input {
     pub(super) topic_id: Uuid,
     /// Where the task starts, and later its last commit.
     pub(super) committed: OffsetAndMetadata,
-    /// The group has `committed`.
+    /// Whether `committed` is stored in the group.
     pub(super) is_committed: bool,
     /// With `latest`, how many partitions the topic had at the application's first start.
     pub(super) first_partitions: Option<usize>,
@@ -45,7 +45,7 @@ pub(super) struct Input {
     /// The offset before which records were deleted, if it is a repartition topic.
     pub(super) purged: i64,
     batches: Option<Box<Batches>>,
-    /// The offset after what the task has got.
+    /// The offset after the last record passed to the task.
     position: i64,
     /// The leader epoch of the last batch that the task has got. It is committed with the offset.
     pub(super) leader_epoch: Option<i32>,
@@ -124,8 +124,7 @@ pub(super) struct Work {
     pub(super) state: std::sync::Arc<TaskState>,
     pub(super) inputs: Vec<Input>,
     pub(super) logs: Vec<Log>,
-    /// The group does not know where the task starts, and could not find that place again. Or the
-    /// offsets must be renewed.
+    /// Forces a commit, to pin a reset starting offset or to keep offsets from expiring.
     pub(super) must_commit: bool,
     /// The last record for each store's changelog since the last commit.
     pub(super) logged: Vec<(usize, Delivery)>,
@@ -154,7 +153,7 @@ impl Work {
         self.inputs.iter().all(|input| input.committed.offset >= input.first_end)
     }
 
-    /// Gives the process's copy the offsets that the group has.
+    /// Records the committed offsets in the local offset file.
     pub(super) fn copy_offsets(&self, file: &OffsetFile) {
         for input in self.inputs.iter().filter(|input| input.is_committed) {
             file.note(&input.partition, input.topic_id, &input.committed);

@@ -1,6 +1,6 @@
 //! The producer of one thread, and its transactions.
 //!
-//! It keeps its records in a `journal` until they are final, for the `recovery` from a refusal.
+//! Records stay in a `journal` until they are committed, for `recovery` from a rejection.
 //!
 //! Invariant: after any error the writer is closed. Its successor has the same transactional id, so
 //! its start settles a transaction whose outcome is unknown.
@@ -42,16 +42,15 @@ use crate::record::{Destination, Origin, Output, Outputs};
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
 /// The end and the start that follow a session's key in its changelog.
 const SESSION_BYTES: usize = 16;
-/// A journal of this size is made final, so that it can be emptied.
+/// The journal size that forces a commit or flush, so that it can be emptied.
 const JOURNAL_BYTES: usize = 16 << 20;
 
 type Tasks = BTreeMap<TaskId, Work>;
-/// The outcome of a call of the producer. An error comes with what could not be done.
+/// The result of a producer call. An error includes the operation that failed.
 type Attempt = Result<(), (String, ClientError)>;
-/// The records that were not delivered, by their places in the journal.
+/// The undelivered records, by journal index.
 type Failures = Vec<(usize, ClientError)>;
 
-/// A topic that was written.
 struct Target {
     destination: Destination,
     name: String,
@@ -60,15 +59,15 @@ struct Target {
 }
 
 impl Target {
-    /// Asks for the topic's configs. Returns false if the brokers do not tell them.
+    /// Fetches the topic's configs. Returns false if they are unavailable.
     async fn read_rules(&mut self, app: &Application) -> bool {
         let configs = internal_topics::configs_for_writing(app, &self.name, self.is_internal).await;
         self.rules = TopicRules::of(configs.as_ref().unwrap_or(&Properties::new()));
         configs.is_some()
     }
 
-    /// Decides about a record that the topic does not take. A result is skipped if its handler says
-    /// so, and a dead letter loses the part that is at fault. All else is an error.
+    /// Handles a rejected record: an output is skipped if its handler allows, a dead-letter record
+    /// loses the offending part, and anything else is an error.
     fn refuse(&self, work: &mut Work, entry: &mut Entry, output: &Output<'_>, refusal: &Refusal) -> Result<(), StreamsError> {
         let (topic, error) = (&self.name, refusal.error(&self.name, self.is_internal, output.key));
         let Origin { topic: source, offset } = output.origin;
@@ -103,7 +102,7 @@ pub(super) struct Writer {
     topics: Vec<Target>,
     journal: Journal,
     failures: Arc<Mutex<Failures>>,
-    /// The tasks whose handlers were asked after a delivery, and may have made dead letters.
+    /// The tasks whose production handler ran after a send, and may have added dead-letter records.
     asked: BTreeSet<TaskId>,
     /// Without transactions, a result was written since the last commit of offsets.
     has_uncommitted_results: bool,
@@ -227,8 +226,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns the journal's entries for the outputs that their topics will take, as far as the
-    /// configs tell. None of them is sent yet, so a handler that fails leaves none to be repeated.
+    /// Validates outputs against topic configs before any is sent, so that a failing handler causes
+    /// no duplicates. Returns the journal entries of the valid ones.
     async fn admit(
         &mut self,
         work: &mut Work,
@@ -282,7 +281,7 @@ impl Writer {
         Ok(entries)
     }
 
-    /// Returns why the producer or the topic would refuse a record.
+    /// Predicts whether the producer or the topic would reject a record.
     fn foresee(&self, entry: &Entry, output: &Output<'_>, now_ms: i64) -> Option<Refusal> {
         let target = &self.topics[entry.target];
         let record = entry.record(&target.name, output);
@@ -316,7 +315,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The brokers must not create a topic that a record has chosen, or bad data could make any number.
+    /// Dynamically routed topics are never auto-created, or bad data could create any number.
     async fn is_missing(&self, topic: &str) -> bool {
         self.app.cluster.topic(topic, AutoCreate::Never).await.is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))
     }
@@ -362,7 +361,7 @@ impl Writer {
         Ok((index, topic.partitions.len()))
     }
 
-    /// Makes all that was sent final, together with the offsets if there is a group.
+    /// Commits everything sent, with the offsets if there is a group.
     pub(super) async fn commit(&mut self, tasks: &mut Tasks, group: Option<(&Seat, &Offsets)>) -> Result<(), StreamsError> {
         loop {
             while let Some(id) = self.asked.pop_first() {
@@ -408,12 +407,12 @@ impl Writer {
         self.journal.clear(tasks.values().any(|work| work.is_running() && work.task.is_behind()));
     }
 
-    /// The offsets that follow all results have been committed.
+    /// Notes that the input offsets of all sent results are committed.
     pub(super) fn forget_results(&mut self) {
         self.has_uncommitted_results = false;
     }
 
-    /// Returns the error for a failed call or delivery. A delivery is the better reason.
+    /// Returns the error of a failed delivery if there is one, or else that of the call.
     async fn explain(&self, attempt: Attempt) -> StreamsError {
         // The listener may hear of a failure a moment after the transaction does.
         drop(tokio::time::timeout(Duration::from_millis(100), self.producer.flush()).await);
@@ -434,7 +433,7 @@ impl Writer {
         }
         self.producer.close(Duration::ZERO).await;
         self.app.status().stalls.forget_outputs(self.thread);
-        // Only a broker's refusal proves that a record was not written.
+        // Only a broker's rejection proves that a record was not written.
         self.note_failures(|error| matches!(error, ClientError::Api(_)));
         if let Some(host) = self.app.settings.host.as_ref().filter(|_| self.has_uncommitted_results) {
             host.note_repeats();
@@ -445,8 +444,8 @@ impl Writer {
 /// Puts the sessions of each key before the deletions of those that they have merged. In the order
 /// of their writes, a changelog that ends between the two would have lost the merged records.
 ///
-/// A broker that refuses a record still takes those behind it. So a record that is near `limit`
-/// ends its part, which must be delivered before the next.
+/// A broker still accepts the records after a rejected one. So a record near `limit` ends its part,
+/// which must be delivered before the next.
 fn session_parts(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
     let mut last = BTreeMap::new();
     for it in unlogged.iter() {

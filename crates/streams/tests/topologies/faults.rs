@@ -1,4 +1,4 @@
-//! Where Kafka Streams 4.3 is wrong. `as_java` shows its result, which the oracle holds against it.
+//! Bugs of Kafka Streams 4.3. `as_java` reproduces them, and the oracle checks that against Java.
 
 use super::*;
 

@@ -23,7 +23,7 @@ pub(super) struct Cluster {
 
 fn within<T>(runtime: &Runtime, deadline: Instant, doing: &str, work: impl Future<Output = Result<T, Failure>>) -> Result<T, String> {
     let result = runtime.block_on(async { tokio::time::timeout_at(deadline.into(), work).await });
-    result.unwrap_or_else(|_| Err("the time is over".into())).map_err(|error| format!("cannot {doing}: {error}"))
+    result.unwrap_or_else(|_| Err("timed out".into())).map_err(|error| format!("cannot {doing}: {error}"))
 }
 
 impl Cluster {
@@ -94,9 +94,9 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Takes each query's group and source topics, and names a partition whose last record one of
-    /// them has not committed. The offsets are read before the records: whatever a committed record has
-    /// caused is then in its topic, so work that is under way always shows somewhere.
+    /// Returns a source partition that its query's group has not fully committed. Offsets are read
+    /// before records, so the output of a committed record is already visible and in-flight work is
+    /// never missed.
     pub(super) fn first_behind(&self, readers: &[(String, Vec<String>)]) -> Result<Option<String>, String> {
         within(&self.runtime, self.deadline, "read the offsets of the queries", async {
             let mut committed = Vec::new();

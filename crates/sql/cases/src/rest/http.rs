@@ -15,7 +15,6 @@ pub(super) struct Http<'a> {
     pub(super) deadline: Instant,
 }
 
-/// A response whose head has arrived.
 pub(super) struct Response {
     pub(super) status: u16,
     stream: TcpStream,

@@ -25,15 +25,15 @@ use crate::records::{Codec, Observed, layout_of};
 use crate::schedule::TIME_LIMIT;
 use crate::world::{Preset, World};
 
-/// A store shows a transaction a moment after the broker does, so a wrong answer is asked for again.
+/// How long to retry a query with a wrong result: a store shows a transaction slightly later than
+/// the broker.
 const SETTLING: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 const JSON: &str = "application/vnd.ksql.v1+json";
 const PROTOBUF: &str = "application/vnd.ksql.v1+protobuf";
 
-/// Why a case has ended early.
 enum Stop {
-    /// The server has refused a request with this status and this entity.
+    /// The server rejected a request with this HTTP status and body.
     Refused(u16, Json),
     Failure(String),
 }
@@ -45,7 +45,7 @@ impl From<String> for Stop {
 }
 
 pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
-    // The server has ended before the case is given up.
+    // Leave time to stop the server before the case times out.
     let deadline = Instant::now() + TIME_LIMIT - server::STOPPING - Duration::from_secs(1);
     let is_query = |statement: &&String| statement.starts_with("SELECT ");
     let (others, queries) = case.statements.split_at(case.statements.iter().take_while(|statement| !is_query(statement)).count());
@@ -88,7 +88,8 @@ fn register(presets: &[Preset], http: Http<'_>) -> Result<(), String> {
     change("PUT", "/mode", json!({"mode": "READWRITE"}))
 }
 
-/// Lets the case's own engine learn the formats of the topics. Returns whether a statement writes a record.
+/// Dry-runs the statements on the local engine to learn the topic formats. Returns whether one
+/// writes a record.
 fn rehearse(world: &mut World, statements: &[String], case: &Case) -> bool {
     let mut has_inserts = false;
     for text in statements {
@@ -113,8 +114,8 @@ impl Run<'_> {
     fn requests(&self, others: &[String], queries: &[String], has_inserts: bool) -> Result<(), Stop> {
         let case = self.case;
         let waits_for_query = case.json["inputConditions"].flag("waitForActivePushQuery")? == Some(true);
-        // Java's queries take seconds to start, and so find all inputs there and take them by their
-        // timestamps. Ours start at once, so the inputs come first wherever they can.
+        // ksqlDB's queries start slowly, so they see all inputs in timestamp order. Ours start at
+        // once, so write the inputs first if possible.
         let is_declared = |topic: &str| self.engine.sources().any(|source| source.topic == topic && !source.is_derived);
         let writes_first = !waits_for_query && !has_inserts && case.inputs.iter().all(|record| is_declared(&record.topic));
         if writes_first {

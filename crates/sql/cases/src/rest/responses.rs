@@ -1,4 +1,4 @@
-//! Holds the responses of a server against those that a case expects.
+//! Compares a server's responses with those that a test case expects.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -46,7 +46,7 @@ pub(super) fn check_query(expected: &Json, entries: &[Json], is_protobuf: bool, 
     }
     let is_row = |entry: &Json| !entry["row"].is_null() && !in_order;
     let mut rows: Vec<&Json> = entries.iter().filter(|entry| is_row(entry)).collect();
-    // An expected row with more fields fits fewer rows, so it chooses first.
+    // Match the most specific expected rows first.
     let mut pairs: Vec<(&Json, &Json)> = wanted.iter().zip(&entries).collect();
     pairs.shared_sort_by_key(|(wanted, _)| std::cmp::Reverse(wanted["row"].members().map_or(0, |members| members.len())));
     for (wanted, entry) in pairs {

@@ -22,7 +22,7 @@ const OVERRIDES: [&str; 7] = [
     "sql.ksql.query.push.v2.enabled=true",
 ];
 
-/// It listens on free ports of loopback. It ends when its standard input does, and so also when this
+/// A child process on free loopback ports. It exits when its stdin closes, so also when this
 /// process is killed.
 pub(super) struct Server {
     process: Child,
@@ -78,7 +78,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Returns a sentence to put after a failure, or nothing.
+    /// Returns the server's last log line as a suffix for a failure message, or an empty string.
     pub(super) fn complaint(&self) -> String {
         let line = self.last_line.lock();
         if line.is_empty() { String::new() } else { format!(". The server's log ends: {line}") }

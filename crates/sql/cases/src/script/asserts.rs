@@ -16,7 +16,7 @@ fn find<'a>(world: &'a World, name: &str) -> Result<&'a Arc<Source>, String> {
     world.engine.source(name).ok_or_else(|| format!("{name} does not exist.{}", world.engine.did_you_mean(name)))
 }
 
-/// Holds the source's next record against the columns that the assertion names, or against all.
+/// Compares the source's next record with the assertion, on the named columns or on all.
 pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &World, pipeline: &mut Pipeline) -> Result<(), String> {
     let source = find(world, &assertion.target.name)?;
     let all = source.schema.key().chain(source.schema.value().filter(|_| !is_tombstone)).map(|column| column.name.clone());
@@ -34,7 +34,7 @@ pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &World
     };
     let actual = columns_of(&raw, source, world)?;
     let mut differences = Vec::from_iter(match (is_tombstone, raw.value.is_none()) {
-        (true, false) => Some("it is no tombstone".to_owned()),
+        (true, false) => Some("it is not a tombstone".to_owned()),
         (false, true) => Some("it is a tombstone".to_owned()),
         _ => None,
     });
@@ -85,7 +85,7 @@ fn show(value: &Value, sql_type: &SqlType) -> String {
     }
 }
 
-/// Holds a source against the one that the assertion would create.
+/// Compares a source with the one that the assertion describes.
 pub(super) fn source(assertion: &CreateSource, world: &World, session: &Properties) -> Result<(), String> {
     let actual = find(world, &assertion.name.name)?;
     let mut scratch = World::over(world.registry.copy())?;

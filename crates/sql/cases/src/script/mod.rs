@@ -18,7 +18,6 @@ use crate::schedule::Job;
 use crate::world::{World, read_text};
 
 enum Step {
-    /// A statement, and its line.
     Statement(String, u32),
     /// From here on an error is expected, with this text in it.
     Expect(Option<String>),

@@ -12,7 +12,7 @@ use crate::records::Raw;
 struct Running {
     query: Arc<PersistentQuery>,
     driver: Driver,
-    /// What has arrived since the query was paused, or `None` while it runs.
+    /// The records buffered while the query is paused, or `None` while it runs.
     held: Option<Vec<(String, Raw)>>,
 }
 

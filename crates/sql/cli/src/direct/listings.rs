@@ -53,7 +53,7 @@ pub(super) fn description(source: &Source) -> Value {
 }
 
 pub(super) fn function_names() -> Value {
-    // The parser makes calls of some operators.
+    // The parser turns some operators into function calls.
     let is_further = |name: &String| function(name).is_none() && !matches!(name.as_str(), "||" | "= ANY" | "LIKE" | "ILIKE" | "INTERVAL");
     let further = BTreeSet::from_iter(ottla_sql_standard::function_names().into_iter().filter(is_further));
     let of_streams = functions().iter().map(|function| json!({"name": function.name, "category": function.category}));

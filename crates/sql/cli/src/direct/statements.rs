@@ -53,7 +53,7 @@ impl Direct {
         self.topics.engine()
     }
 
-    /// Refuses a property that a query would not obey.
+    /// Rejects a property that a direct query would ignore.
     pub(crate) fn check_property(name: &str, value: &str) -> SqlResult<()> {
         if name == SUBSTITUTION {
             return Ok(());

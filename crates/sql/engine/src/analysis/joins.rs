@@ -22,7 +22,7 @@ pub(crate) struct JoinInfo {
 }
 
 impl JoinInfo {
-    /// Two things that belong to the left and the right side, in the order of the text.
+    /// Orders a left and a right value as they appear in the ON clause.
     pub(crate) fn as_written<T>(&self, left: T, right: T) -> (T, T) {
         if self.flipped { (right, left) } else { (left, right) }
     }

@@ -1,4 +1,4 @@
-//! Resolves the names of a query, and refuses clauses that cannot stand together.
+//! Resolves the names in a query, and rejects invalid combinations of clauses.
 
 pub(crate) mod joins;
 pub(crate) mod scope;
@@ -13,7 +13,6 @@ use self::scope::{Extras, Scope, column_name};
 use crate::metastore::Metastore;
 use crate::wording::{commas, placed, refuse};
 
-/// What a query is planned for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Persistent,
@@ -23,7 +22,6 @@ pub(crate) enum Purpose {
     OneOff,
 }
 
-/// An entry of SELECT.
 pub(crate) enum Item {
     /// The columns of the source at this position of the scope, or of all.
     All(Option<usize>, Place),
@@ -42,8 +40,7 @@ pub(crate) struct Analysis {
     pub(crate) having: Option<Expr>,
     pub(crate) window: Option<Window>,
     pub(crate) is_final: bool,
-    /// Whether it has GROUP BY or calls an aggregate function; without GROUP BY all rows are one
-    /// group.
+    /// Whether it has GROUP BY, or an aggregate call over all rows.
     pub(crate) is_aggregation: bool,
     pub(crate) place: Place,
 }

@@ -12,10 +12,9 @@ use crate::metastore::Metastore;
 use crate::source::Source;
 use crate::wording::{placed, refuse, series};
 
-/// The most sources of one query. Plans are walked by recursion, and each join is a few levels.
+/// The maximum number of sources in a query. It bounds the recursion depth of plan traversal.
 pub const MAX_SOURCES: usize = 32;
 
-/// A source under the name that the query gives it.
 #[derive(Clone)]
 pub(crate) struct Aliased {
     pub(crate) alias: Name,
@@ -93,13 +92,12 @@ impl Scope {
         self.sources.iter().position(|aliased| &*aliased.alias == alias)
     }
 
-    /// Whether a result needs the source's name to tell this column from another.
+    /// Whether more than one source has this column, so that it needs a prefix in the result.
     pub(crate) fn is_shared(&self, column: &str) -> bool {
         self.is_join() && (is_pseudo_column(column) || self.sources.iter().filter(|aliased| aliased.columns.contains(column)).count() > 1)
     }
 
-    /// Gives each column its source. A column that no source has stays as it is, for
-    /// [`Scope::check`].
+    /// Qualifies each column with its source. Unknown ones are left for [`Scope::check`].
     pub(crate) fn qualify(&self, expression: &Expr) -> SqlResult<Expr> {
         self.check_lambdas(expression, &mut Vec::new())?;
         expression.rewrite(&mut |node| {
@@ -149,8 +147,8 @@ impl Scope {
         Ok(())
     }
 
-    /// Names each column as the rows of the query do: by its own name, and in a join with its
-    /// source's before it.
+    /// Rewrites column references to their names in the query's rows: `COLUMN`, or `SOURCE_COLUMN`
+    /// in a join.
     pub(crate) fn flatten(&self, expression: &Expr) -> SqlResult<Expr> {
         if !self.is_join() {
             return without_sources(expression);

@@ -18,7 +18,7 @@ use crate::wording::{commas, plural, refuse, series};
 
 const DAY_MS: i64 = 86_400_000;
 
-/// What the clauses of an aggregation use.
+/// The aggregate calls and columns that the clauses of an aggregation use.
 struct Uses<'a> {
     groups: &'a [Expr],
     is_windowed: bool,
@@ -146,8 +146,8 @@ impl Uses<'_> {
         }
     }
 
-    /// Takes from the key what an upgrade uses of it for the first time, as in `AS_VALUE(k)`. So
-    /// the store keeps its layout, and its old rows have the new column too.
+    /// Reads newly used key columns, as in `AS_VALUE(k)`, from the key. An upgrade then keeps the
+    /// store layout, and old rows get the column too.
     fn spare_store(&mut self, stored: &[Name]) {
         for (index, group) in self.groups.iter().enumerate() {
             if column_name(group).is_some_and(|name| !stored.contains(name) && self.kept.shift_remove(name)) {
@@ -156,7 +156,7 @@ impl Uses<'_> {
         }
     }
 
-    /// Puts the column of its result in the place of each call.
+    /// Replaces each aggregate call with its result column.
     fn with_results(&self, expression: &Expr) -> SqlResult<Expr> {
         expression.rewrite(&mut |node| {
             let index = if matches!(node.kind, ExprKind::Call { .. }) { self.calls.get_index_of(node) } else { None };

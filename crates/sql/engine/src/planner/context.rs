@@ -19,11 +19,11 @@ use crate::wording::refuse;
 
 pub(crate) type Registry = Option<Arc<dyn SchemaRegistry>>;
 
-/// A grace period that no record's time exceeds, and that can still be added to one.
+/// An effectively infinite grace period that can be added to a timestamp without overflow.
 pub(crate) const ENDLESS: i64 = 1 << 55;
 
-/// Refuses a text that is compared with a time and is not one. The comparison would fail for
-/// each row, and the answer would only look empty.
+/// Rejects comparing a time with a string that is not a valid time. Every row would fail, and the
+/// result would just look empty.
 fn check_times(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<()> {
     for node in condition.walk().filter(|node| matches!(node.kind, ExprKind::Comparison { .. } | ExprKind::Between { .. })) {
         let sides = node.children();
@@ -55,7 +55,7 @@ pub(crate) struct Context<'a> {
     /// The columns that the aggregation of a replaced query stores beside its states.
     pub(crate) stored_before: Option<Vec<Name>>,
     registry: Registry,
-    /// Takes the schemas of internal topics. A query that leaves no topic behind leaves no subject
+    /// The registry for internal topics. A query that leaves no topic behind must leave no subject
     /// either.
     internal_registry: Registry,
 }
@@ -89,13 +89,14 @@ impl<'a> Context<'a> {
         }
         let layout = QueryTopic { name: name.to_owned(), schema, key_format, window: key.window, value_format };
         if self.purpose == Purpose::OneOff {
-            // Nobody sees these bytes, so they take the format that holds the most.
+            // These bytes are never exposed, so use the format that supports the most types.
             return channel(QueryTopic { value_format: FormatSpec::new(Format::Json), ..layout }, &self.internal_registry);
         }
         channel(layout, &self.internal_registry)
     }
 
-    /// Reads a source, and keeps a table's rows. `name` is ksqlDB's for the place in the query.
+    /// Plans reading a source, and materializes it if it is a table. `name` is ksqlDB's name for
+    /// the step.
     pub(crate) fn read(&self, name: &str, source: &Arc<Source>, is_joined: bool) -> SqlResult<Step> {
         let is_table = source.kind == SourceKind::Table;
         let from_beginning =
@@ -143,11 +144,11 @@ impl<'a> Context<'a> {
         Ok(step.then(name, Op::Repartition(topic), schema))
     }
 
-    /// Checks that a WHERE or HAVING is a condition over `schema`, and returns it with the times
-    /// beside ROWTIME and the bounds read.
+    /// Type-checks a WHERE or HAVING, and parses time strings that are compared with ROWTIME or the
+    /// window bounds.
     pub(crate) fn condition(&self, expression: &Expr, clause: &str, schema: &LogicalSchema) -> SqlResult<Expr> {
         let (rewritten, compiler) = (read_times(expression)?, self.compiler(schema));
-        // A persistent query is planned again at each start, so one that was taken must stay valid.
+        // Persistent queries are replanned at each start, so accepted ones must stay valid.
         if self.purpose != Purpose::Persistent {
             check_times(&rewritten, &compiler)?;
         }
@@ -172,7 +173,7 @@ impl<'a> Context<'a> {
         Ok(step.then(name, Op::Filter(term), schema))
     }
 
-    /// Computes new rows, and calls the key's columns `key`.
+    /// Plans a projection whose key columns are `key`.
     pub(crate) fn project(&self, step: Step, name: &str, key: Vec<Column>, selects: &[(Name, Expr)]) -> SqlResult<Step> {
         let compiler = self.compiler(&step.schema);
         let (mut columns, mut terms) = (key, Vec::new());
@@ -212,8 +213,8 @@ pub(crate) fn source_format(step: &Step) -> FormatSpec {
     step.sources().first().map_or_else(|| FormatSpec::new(Format::Json), |source| source.value_format.clone())
 }
 
-/// The value format of a step's internal topics: that of its leftmost source, but with NULL where
-/// one can come from elsewhere than that source's values.
+/// The value format of a step's internal topics: that of its leftmost source, made nullable if the
+/// query can introduce NULLs.
 pub(crate) fn value_format(step: &Step) -> FormatSpec {
     let adds_nulls = |step: &&Step| match &step.op {
         Op::Join(joining) => joining.kind != JoinKind::Inner || !step.inputs.iter().all(lacks_nulls),

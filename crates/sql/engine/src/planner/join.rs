@@ -56,7 +56,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
     let mut joined = Joined { step, key: JoinKey::Synthetic, copartitioned: Vec::new(), warnings: Vec::new() };
     for (index, (info, keyed)) in analysis.joins.iter().zip(&keyed).enumerate() {
         if matches!(joined.key, JoinKey::Foreign) {
-            // The next join looks into the result, which cannot be computed from its key.
+            // The next join looks up rows in this result, so it needs a store.
             joined.step = context.materialize(joined.step, &format!("{}Join-Materialize", prefix(index - 1)))?;
         }
         let prefix = prefix(index);
@@ -105,7 +105,8 @@ fn without_grace(kind: JoinKind) -> String {
     )
 }
 
-/// A task waits for an input that has lag, but not for rows that are still on their way to it.
+/// Builds the warning for a repartitioned table: a task waits for lagging inputs, but not for rows
+/// still being repartitioned.
 fn may_overtake(table: &Name) -> String {
     format!(
         "The table {} goes through an internal topic, because of the format of its key. Rows of the stream can overtake its rows \
@@ -115,11 +116,12 @@ fn may_overtake(table: &Name) -> String {
     )
 }
 
-/// No row is late for a query that follows topics, so none is ever known to stay without a match.
+/// Without a server the grace period is infinite, so a row is never known to be unmatched.
 const NEVER_UNMATCHED: &str = "Without a server, this outer join shows only the rows that match, because a match may come at any time. \
                                To see the others too, leave out EMIT CHANGES, or run the query on a server.";
 
-/// A query that follows topics reads its tables first, but each topic only once.
+/// Builds the warning for a table that shares a stream's topic: each topic is read only once, so
+/// the table cannot be loaded first.
 fn read_once(table: &Name) -> String {
     format!(
         "The table {} has the topic of a stream that it is joined with. So the join does not see its present rows, but those that \
@@ -128,7 +130,7 @@ fn read_once(table: &Name) -> String {
     )
 }
 
-/// Reads a source, keys it for its join, and puts its alias before its columns.
+/// Reads a source, rekeys it for its join, and prefixes its columns with its alias.
 fn side(context: &Context<'_>, aliased: &Aliased, name: &str, keying: Option<&Keying>, place: Place) -> SqlResult<Step> {
     let step = context.read(&format!("KafkaTopic_{name}"), &aliased.source, true)?;
     let step = context.materialize(rekey(context, step, name, keying, place)?, &format!("KafkaTopic_{name}-Reduce"))?;
@@ -170,7 +172,6 @@ fn rekey(context: &Context<'_>, step: Step, side: &str, keying: Option<&Keying>,
     Ok(step)
 }
 
-/// One join of a query.
 struct Site<'a> {
     analysis: &'a Analysis,
     context: &'a Context<'a>,
@@ -195,7 +196,7 @@ impl Site<'_> {
         }
         let mut columns: Vec<Column> = self.keyed.columns.iter().chain(left.schema.value()).chain(right.schema.value()).cloned().collect();
         let copies_key_to = matches!(self.keyed.key, JoinKey::Synthetic).then(|| {
-            // The key of an earlier join may have this name, and must give way.
+            // Replace an earlier join's key column of the same name.
             let copy = in_value(&self.keyed.columns[0]);
             let position = columns[1..].iter().position(|column| column.name == copy.name).unwrap_or(columns.len() - 1);
             columns.splice(1 + position..columns.len().min(2 + position), [copy]);

@@ -14,13 +14,13 @@ use crate::wording::refuse;
 
 /// How one side gets the key of its join.
 pub(crate) struct Keying {
-    /// Over the side's own columns.
+    /// The key expression, over this side's columns.
     pub(crate) by: Expr,
     pub(crate) changes_key: bool,
     /// The format that the join needs, if the side must be written again for it.
     pub(crate) format: Option<KeyFormat>,
-    /// The id of a registered schema is part of a key's bytes, so equal keys meet only after both
-    /// sides are written with one schema.
+    /// Whether a repartition is forced. Serialized keys contain the schema id, so both sides must
+    /// be written with one schema.
     pub(crate) is_forced: bool,
 }
 
@@ -79,14 +79,14 @@ impl Keys<'_> {
         let right_side = keying(&own_key(right), without_sources(&info.right)?);
         let pair = vec![info.left.clone(), info.right.clone()];
         if is_foreign {
-            // A foreign key goes to the partition of its bytes, which have another schema's id than
-            // those of the right table's producer.
+            // A foreign key is partitioned by its bytes, and their schema id differs from that of
+            // the right table's producer.
             let sides = [None, Some(right_side).filter(|_| right.source.key_format.format.uses_registry())];
             let columns = prefixed(first, &first.source.schema).key().cloned().collect();
             return Ok(KeyedJoin { key: JoinKey::Foreign, columns, sides, equal: Vec::new() });
         }
-        // An outer join's key has a value where the columns of its missing side are NULL. ksqlDB
-        // joins on with that key, which would give a question matches that do not exist.
+        // An outer join's key is set even where its missing side is NULL. ksqlDB reuses it in the
+        // next join, which would yield false matches.
         let is_optional = self.context.purpose == Purpose::OneOff && self.may_be_missing(info.left_source);
         if is_optional && scope.sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table) {
             let advice = "Join on the key of a table that every row has, or make the outer join the last.";
@@ -140,7 +140,7 @@ impl Keys<'_> {
         type_of(&self.context.compiler(&aliased.source.query_schema()), &without_sources(expression)?)
     }
 
-    /// Refuses a join that Streams cannot do, and returns whether it goes by a foreign key.
+    /// Rejects a join that Streams does not support. Returns whether it is a foreign-key join.
     fn verify(&self, info: &JoinInfo, right: &Aliased) -> SqlResult<bool> {
         let sources = &self.analysis.scope.sources;
         let left = &sources[info.left_source];
@@ -193,7 +193,7 @@ impl Keys<'_> {
         Ok(is_foreign)
     }
 
-    /// The join before `join`, if that is its `side`; else the side is a source.
+    /// Returns the index of the join that feeds this `side`, or `None` if a source does.
     fn upstream(join: usize, side: usize) -> Option<usize> {
         join.checked_sub(1).filter(|_| side == 0)
     }

@@ -22,14 +22,13 @@ use crate::source::TimestampColumn;
 use crate::step::{Op, Step};
 use crate::wording::{commas, placed, plural, refuse};
 
-/// What a persistent query writes.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
     pub(crate) name: &'a Name,
     /// The columns of the stream that `INSERT INTO` names.
     pub(crate) existing: Option<&'a LogicalSchema>,
     pub(crate) timestamp: Option<&'a TimestampColumn>,
-    /// Whether a table that is made from Protobuf is itself in a Protobuf that has no NULL.
+    /// Whether a table derived from Protobuf is itself written as non-nullable Protobuf.
     pub(crate) loses_nulls: bool,
 }
 
@@ -37,7 +36,7 @@ pub(crate) struct Planned {
     pub(crate) step: Step,
     pub(crate) copartitioned: Vec<Copartitioned>,
     pub(crate) warnings: Vec<String>,
-    /// For each column of a query without a target, what it repeats of the key.
+    /// For each column of a transient query, the key column or window bound that it copies.
     pub(crate) repeats_key: Vec<Option<KeyField>>,
 }
 
@@ -114,7 +113,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Ta
     Ok(Planned { step, copartitioned, warnings, repeats_key })
 }
 
-/// The analysis lets every name pass that a join's own key might get.
+/// Rejects unresolved synthetic key names, all of which the analysis accepts.
 fn check_synthetic_keys(selects: &[Select], schema: &LogicalSchema, analysis: &Analysis) -> SqlResult<()> {
     let mut columns = selects.iter().filter(|_| analysis.scope.is_join()).flat_map(|(_, expression)| expression.walk());
     let is_unknown = |name: &Name| name.starts_with(ottla_sql_language::aliases::SYNTHETIC_KEY) && schema.find(name).is_none();

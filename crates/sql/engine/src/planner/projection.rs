@@ -26,7 +26,7 @@ pub(crate) fn as_it_is(column: &Column) -> Select {
     (column.name.clone(), Expr::column(column.name.clone()))
 }
 
-/// What `*` stands for: the key, the window's bounds, and then the other columns.
+/// Expands `*`: the key, the window bounds, then the other columns.
 pub(crate) fn star(schema: &LogicalSchema) -> Vec<Name> {
     let bounds = schema.value().filter(|column| is_window_bound(&column.name));
     let others = schema
@@ -35,7 +35,7 @@ pub(crate) fn star(schema: &LogicalSchema) -> Vec<Name> {
     schema.key().chain(bounds).chain(others).map(|column| column.name.clone()).collect()
 }
 
-/// What `alias.*` stands for, for the source at `position`.
+/// Expands `alias.*` for the source at `position`.
 pub(crate) fn star_of_source(analysis: &Analysis, position: usize) -> Vec<Name> {
     let aliased = &analysis.scope.sources[position];
     let names = star(&aliased.source.query_schema());
@@ -97,7 +97,7 @@ pub(crate) fn take_key(selects: &mut Vec<Select>, schema: &LogicalSchema) -> Sql
     Ok((key, missing))
 }
 
-/// Makes each number that `INSERT INTO` selects for a DECIMAL column such a decimal, if it fits.
+/// Coerces the numeric literals that `INSERT INTO` selects for DECIMAL columns, if they fit.
 pub(crate) fn fit_literals(selects: &mut [Select], target: &LogicalSchema, compiler: &Compiler<'_>) -> SqlResult<()> {
     for ((_, expression), column) in selects.iter_mut().zip(target.value()) {
         let digits = |text: String| SqlType::decimal(text.trim_start_matches('-').len() as i64, 0).ok();
@@ -119,7 +119,7 @@ pub(crate) fn fit_literals(selects: &mut [Select], target: &LogicalSchema, compi
     Ok(())
 }
 
-/// Whether every value of `from` is one of `to`.
+/// Whether the type `to` can hold every value of `from`.
 pub(crate) fn fits(from: &SqlType, to: &SqlType) -> bool {
     match (from, to) {
         (SqlType::Decimal { precision, scale }, SqlType::Decimal { precision: most, scale: finest }) => {
@@ -129,8 +129,7 @@ pub(crate) fn fits(from: &SqlType, to: &SqlType) -> bool {
     }
 }
 
-/// Refuses two columns of one name. Only the rows of a query that is not persistent may repeat the
-/// key.
+/// Rejects duplicate column names. Only non-persistent queries may repeat the key.
 pub(crate) fn check_distinct(schema: &LogicalSchema, is_persistent: bool, place: Place) -> SqlResult<()> {
     let mut seen = HashSet::new();
     if let Some(column) = schema.columns.iter().find(|column| !seen.insert((&column.name, &column.namespace))) {
@@ -143,7 +142,7 @@ pub(crate) fn check_distinct(schema: &LogicalSchema, is_persistent: bool, place:
     if clashes.is_empty() { Ok(()) } else { refuse(place, format!("Value columns clash with key columns: {clashes}")) }
 }
 
-/// The error of a query that must select all of `required`, each of which is a `what`.
+/// Builds the error for a projection that lacks some of `required`. `what` is the noun for them.
 pub(crate) fn missing_keys(sink: &str, what: &str, required: &[Expr]) -> SqlError {
     let ending = plural(required.len());
     SqlError::new(format!(

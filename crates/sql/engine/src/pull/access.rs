@@ -1,5 +1,5 @@
-//! Finds the part of a store that a pull query's WHERE can match. The whole condition is still
-//! tried on each row, so the part may be too large, but never too small.
+//! Derives the keys or range to read from a pull query's WHERE. Rows are still filtered afterwards,
+//! so a superset is safe.
 
 use std::cell::RefCell;
 use std::ops::Bound;
@@ -17,7 +17,7 @@ use crate::properties::{RANGE_SCANS, TABLE_SCANS};
 use crate::source::Source;
 use crate::wording::{PULL_HELP, commas, refuse};
 
-/// The most comparisons that a condition may have once it is an OR of ANDs. A larger one is a scan.
+/// A condition with more comparisons in disjunctive normal form causes a table scan.
 const MAX_COMPARISONS: usize = 100_000;
 
 /// The first and the last start of a window.
@@ -28,23 +28,21 @@ pub(crate) const ALL_STARTS: Starts = (i64::MIN, i64::MAX);
 #[derive(Clone)]
 pub(crate) enum Access {
     Keys(Vec<(Row, Starts)>),
-    /// Of a key with one column, whose bytes are in the order of its values.
+    /// A range of a single-column key whose byte order matches its value order.
     Range(Bound<Value>, Bound<Value>),
     Scan,
 }
 
-/// Conditions that must all hold.
 type Conjunction = Vec<Expr>;
 
 pub(crate) struct Finder<'a> {
     pub(crate) source: &'a Source,
     pub(crate) context: &'a Context<'a>,
     pub(crate) place: Place,
-    /// Of all constants in the condition.
+    /// Tracks the budget used by the condition's constants.
     pub(super) meter: RefCell<Meter>,
 }
 
-/// What one conjunction says about the key.
 enum Constraint {
     Key(Row, Starts),
     Range(ComparisonOperator, Value),
@@ -112,7 +110,7 @@ impl Finder<'_> {
         )
     }
 
-    /// Why a conjunction cannot be looked up by its key.
+    /// Returns why a conjunction cannot use a key lookup, if it cannot.
     fn obstacle(&self, conjunction: &Conjunction) -> Option<(Place, String)> {
         let (schema, is_strict) = (&self.source.schema, !self.context.settings.is_on(TABLE_SCANS));
         let key_text = || commas(schema.key());

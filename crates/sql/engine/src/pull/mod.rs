@@ -1,5 +1,5 @@
-//! A pull query on a table: a look-up in the store of the query that makes the table, and then that
-//! query's last steps.
+//! Pull queries on tables: looks up rows in the persistent query's store, then applies that query's
+//! remaining steps.
 
 mod access;
 pub(crate) mod rules;
@@ -45,19 +45,18 @@ pub enum PullError {
 }
 
 impl PullRows {
-    /// Takes the next entry of the store, and returns its row unless a condition drops it. So the
-    /// caller can stop also during a scan that finds nothing.
+    /// Reads one store entry and returns its row, or `Ok(None)` if it is filtered out, so that a
+    /// scan without matches can be cancelled.
     pub fn step(&mut self, deadline: Option<Instant>) -> Option<Result<Option<Row>, PullError>> {
         let entry = self.entries.next()?.map_err(PullError::Store);
         Some(entry.and_then(|entry| self.lookup.row(entry, deadline, &self.log).map_err(PullError::Budget)))
     }
 }
 
-/// The most parts that the expressions of a plain query have.
+/// The maximum number of expression nodes in a query that counts as `is_plain`.
 const PLAIN_PARTS: usize = 1000;
 
-/// It can be run any number of times, for as long as `query` is the engine's query of that id. A
-/// clone is cheap.
+/// A planned pull query. Cheap to clone, and reusable until its persistent `query` is replaced.
 #[derive(Clone)]
 pub struct PullQuery {
     pub schema: Arc<LogicalSchema>,
@@ -78,7 +77,7 @@ struct Lookup {
     filter: Option<Term>,
 }
 
-/// What is the same for every key.
+/// The key-independent part of a lookup.
 struct Shared {
     query: Arc<PersistentQuery>,
     source: Arc<Source>,
@@ -98,7 +97,7 @@ impl PullQuery {
         let mut access =
             Finder { source, context: &context, place: analysis.place, meter: Default::default() }.access(condition.as_ref())?;
         if let Access::Keys(keys) = &access {
-            // The keys may share a large part, which each one's bytes repeat.
+            // Meter the serialized keys: each may repeat a large shared value.
             let mut meter = Meter::default();
             keys.iter().flat_map(|(key, _)| key).try_for_each(|part| meter.keep(&settings.functions.budget, part, None))?;
         }
@@ -139,8 +138,8 @@ impl PullQuery {
                 format!("The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * FROM {name}'.", quoted(name));
             return refuse(statement.from.source.place, problem + PULL_HELP);
         };
-        // Only KAFKA writes a string as its own bytes, and only for ASCII is their order that of
-        // SQL's comparison. SQL gives BYTES a sign, and a store does not.
+        // Byte order matches SQL order only for ASCII strings in the KAFKA format. SQL compares
+        // BYTES as signed, a store as unsigned.
         let is_plain = |bound: &Bound<Value>| !matches!(bound, Bound::Included(value) if !value.as_str().is_some_and(str::is_ascii));
         if matches!(&access, Access::Range(from, to) if store.layout.key_format.format != Format::Kafka || !is_plain(from) || !is_plain(to))
         {
@@ -172,13 +171,11 @@ impl PullQuery {
         Ok(PullQuery { only_key: Some(key), lookup, ..self.clone() })
     }
 
-    /// The topic of its table.
     pub fn topic(&self) -> &str {
         &self.lookup.shared.source.topic
     }
 
-    /// The keys' bytes, which murmur2 maps to partitions, or `None` if a row may be in any
-    /// partition.
+    /// The serialized keys for murmur2 routing, or `None` if rows may be in any partition.
     pub fn keys(&self) -> Option<&[Vec<u8>]> {
         self.lookup.key_bytes.as_deref()
     }
@@ -228,8 +225,8 @@ fn are_plain<'a>(terms: impl Iterator<Item = &'a Term>) -> bool {
     })
 }
 
-/// In these formats two strings or whole numbers are equal exactly if their bytes are, so the
-/// look-up leaves nothing for the condition to decide.
+/// Returns the key of `key = literal` if the lookup alone decides the condition: in these formats,
+/// equal strings or integers have equal bytes.
 fn only_key(statement: &Query, access: &Access, store: &Channel) -> Option<Value> {
     let (ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right }, Access::Keys(keys)) =
         (&statement.filter.as_ref()?.kind, access)
@@ -241,8 +238,8 @@ fn only_key(statement: &Query, access: &Access, store: &Channel) -> Option<Value
     (is_exact && column_name(left).is_some() && matches!(right.kind, ExprKind::Literal(_))).then(|| key.clone())
 }
 
-/// A store that is fed straight from a topic has each key where its producer has put it, by any
-/// partitioner and with any schema's id.
+/// Serializes the keys for routing. `None` if an external producer, with any partitioner and schema
+/// id, placed them.
 fn key_bytes(access: &Access, query: &PersistentQuery, store: &Channel) -> SqlResult<Option<Vec<Vec<u8>>>> {
     fn is_placed_by_us(step: &Step) -> bool {
         match &step.op {

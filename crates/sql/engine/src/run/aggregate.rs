@@ -13,7 +13,6 @@ use super::rows::or_unwind;
 use crate::processing_log::Logger;
 use crate::step::Aggregation;
 
-/// Changes the states of groups.
 #[derive(Clone)]
 struct Folder {
     aggregation: Arc<Aggregation>,

@@ -1,5 +1,5 @@
-//! The values that a query can compute, but that the format of its stores and internal topics
-//! cannot hold. Writing one would stop the query at the same record after every restart.
+//! Detects values that a query's internal formats cannot represent. Writing one would stop the
+//! query again after every restart.
 
 use std::ops::RangeInclusive;
 
@@ -41,7 +41,7 @@ pub(super) fn loses_nulls(format: Format, sql_type: &SqlType) -> bool {
     is_protobuf(format) && sql_type.contains(&holds_collection)
 }
 
-/// Says why the format cannot write the value and read it back.
+/// Fails if the value does not round-trip through the format.
 pub(super) fn check(format: Format, value: &Value, sql_type: &SqlType) -> Result<(), String> {
     match (value, sql_type) {
         // Rounding up can add a digit that the type lacks.

@@ -10,7 +10,6 @@ pub struct Key {
     pub(crate) window: Option<(i64, i64)>,
 }
 
-/// The columns of a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Values(pub(crate) Row);
 

@@ -1,9 +1,9 @@
-//! Keeps the large states of an aggregation decoded from one record of their group to the next.
+//! Caches large aggregation states in decoded form.
 //!
 //! A store holds bytes, and decoding a long array costs far more than adding a row to it.
 //!
-//! Invariant: a state is found by all its bytes. So a restore, or a record that is undone, can only
-//! cause a miss.
+//! Invariant: the cache key is the whole serialized state, so a restore or rollback can only cause
+//! a miss.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use ottla_wire::internal::sync::Mutex;
 
 use super::data::Values;
 
-/// A smaller state is decoded about as fast as it is found.
+/// Smaller states are not cached: decoding them is as fast as a lookup.
 const LEAST_BYTES: usize = 1 << 10;
-/// The memory for the states of one query. Beyond it, all are forgotten.
+/// The cache size per query. The cache is cleared when it is exceeded.
 const MEMORY_BYTES: usize = 16 << 20;
 
 struct Entry {
@@ -31,7 +31,7 @@ struct Memory {
     /// The states that were written and not read since, by their fingerprints.
     written: HashMap<u64, Entry>,
     memory_bytes: usize,
-    /// If its record leaves it as it is, its bytes are written again.
+    /// The state read last. Its bytes are reused if it is written back unchanged.
     last_read: Option<Entry>,
 }
 
@@ -41,7 +41,7 @@ struct Decoded {
     memory: Mutex<Memory>,
 }
 
-/// Returns a format with the bytes of `plain`, for the rows of one store.
+/// Wraps `plain` in a cache for the rows of one store.
 pub(super) fn remembering(plain: Format<Values>, columns: Vec<Column>) -> Format<Values> {
     let reader = Arc::new(Decoded { plain, columns, memory: Mutex::default() });
     let writer = Arc::clone(&reader);
@@ -96,7 +96,7 @@ impl Memory {
     }
 }
 
-/// A quick hash of all bytes. Two states with the same one only push each other out.
+/// A fast hash. A collision only causes an eviction.
 fn fingerprint(bytes: &[u8]) -> u64 {
     let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
     let (words, rest) = bytes.as_chunks();
@@ -139,7 +139,7 @@ mod tests {
             assert_eq!(format.encode("t", state).unwrap().unwrap(), text.as_bytes());
         }
         assert_eq!(counts(), (2, 0));
-        // The record is undone, so the store still has the bytes that it has read.
+        // After a rollback the store still has the old bytes.
         format.decode("t", Some(texts[0].as_bytes())).unwrap();
         assert_eq!(format.encode("t", &states[1]).unwrap().unwrap(), texts[1].as_bytes());
         assert_eq!(format.decode("t", Some(texts[0].as_bytes())).unwrap().as_ref(), Some(&states[0]));

@@ -1,4 +1,4 @@
-//! The three forms in which rows pass from step to step.
+//! The data flow between steps: a stream, a table or a windowed table.
 
 use ottla_streams::{Stream, Table, Windowed};
 
@@ -13,7 +13,6 @@ pub(crate) type Rows = Stream<Option<Key>, Option<Values>>;
 pub(crate) enum Flow {
     Stream(Rows),
     Table(Table<Option<Key>, Values>),
-    /// The results of an aggregation in windows.
     Windows(Table<Windowed<Option<Key>>, Values>),
 }
 

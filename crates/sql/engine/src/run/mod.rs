@@ -37,7 +37,7 @@ pub(crate) struct Builder<'a> {
     pub(crate) is_one_off: bool,
     /// Whether its stream is the changes of a table.
     pub(crate) is_changelog: bool,
-    /// Only the aggregation of a persistent query has it.
+    /// The state size limit. Set only for a persistent aggregation.
     pub(crate) room: Option<Arc<Room>>,
 }
 
@@ -63,8 +63,8 @@ impl Builder<'_> {
         stream.to(Topic::with(sink.source.topic.clone(), key.nullable(), value.nullable()));
     }
 
-    /// Lets the ordinary records of a query without state go past the operators that
-    /// [`Builder::persistent`] has just added.
+    /// Adds a fast path for stateless queries, which bypasses the operators added by
+    /// [`Builder::persistent`].
     pub(crate) fn add_shortcut(&self, step: &Step, sink: &Sink) {
         if let Some(shortcut) = Shortcut::new(step, sink) {
             shortcut.add_to(self.app);
@@ -152,8 +152,7 @@ fn is_only_filtered(step: &Step) -> bool {
     }
 }
 
-/// In a stream of a table's changes a row that does not match is a deletion, and every deletion
-/// passes.
+/// Filters rows. In a changelog, non-matching rows become tombstones, and tombstones pass.
 fn filter(flow: Flow, condition: Term, is_changelog: bool, log: Logger) -> Flow {
     let holds = move |row: &Values| rows::holds(&condition, &row.0, &mut Meter::default(), &log);
     match flow {
@@ -166,12 +165,12 @@ fn filter(flow: Flow, condition: Term, is_changelog: bool, log: Logger) -> Flow 
     }
 }
 
-/// The position of the column that a term only names.
+/// Returns the column index if the term is a plain column reference.
 fn named_column(term: &Term) -> Option<usize> {
     column_name(&term.expression).and(term.code.columns().first().copied())
 }
 
-/// The first columns in their order, as those of `SELECT *`, can stay where they are.
+/// Whether the projection is a prefix of the input columns, as in `SELECT *`.
 fn is_prefix(selects: &[(Name, Term)]) -> bool {
     selects.iter().enumerate().all(|(index, (_, term))| named_column(term) == Some(index))
 }

@@ -29,8 +29,8 @@ pub(super) fn stream(app: &Topology, reading: &Reading, used: &[bool], stops: bo
     let clock = reading.time.clone().map(|column| Clock { column, is_table: source.kind == SourceKind::Table });
     let reads_time = used.get(decoded.len() + source.schema.headers().count()) == Some(&true);
     if comes_first && !reads_time {
-        // A task takes the oldest record first, so the whole table is there before the stream's
-        // first row looks into it.
+        // Tasks process the oldest record first, so timestamp 0 loads the whole table before the
+        // first stream row.
         topic = topic.timestamps(|_, _, _| Ok(0)).preview_timestamps(|_, _, _| 0);
     } else if let Some(clock) = clock.clone() {
         let log = log.clone();
@@ -79,7 +79,6 @@ fn report(cause: &str, row: Option<&Values>, log: &Logger) -> String {
     message
 }
 
-/// Tells the time of the records of a source with a TIMESTAMP column.
 #[derive(Clone)]
 struct Clock {
     column: TimeColumn,
@@ -95,7 +94,8 @@ impl Clock {
         }
     }
 
-    /// Reads only the time, and logs nothing, because the record is read again when its turn comes.
+    /// Returns an extractor that decodes only the timestamp. It logs nothing, because the record is
+    /// decoded again later.
     fn preview(&self, reading: &Reading) -> impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + use<> {
         let (clock, TimeColumn { in_key, index, .. }) = (self.clone(), &self.column);
         let wanted: Vec<_> = (0..reading.source.schema.value().count()).map(|column| !in_key && column == *index).collect();

@@ -18,7 +18,7 @@ pub(crate) fn duration(millis: i64) -> Duration {
     Duration::from_millis(millis.unsigned_abs())
 }
 
-/// A record that is itself at fault is logged and may be skipped. Any other error must not cost a
+/// Converts a serde error. A corrupt record is logged and may be skipped; no other error may drop a
 /// record.
 fn failure(error: RecordError, report: impl FnOnce(&RecordError)) -> BoxError {
     if !error.is_skippable() {
@@ -99,7 +99,7 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
     if !types.iter().any(has_decimals) {
         return keys;
     }
-    // A source's key has the scale of its record, and a look-up has that of the column.
+    // Normalize decimal keys: a source key has its record's scale, but a lookup uses the column's.
     let scaled = move |key: &Key| {
         let mut key = key.clone();
         key.columns.iter_mut().zip(&types).for_each(|(value, sql_type)| *value = at_scale(value, sql_type));
@@ -124,12 +124,12 @@ pub(crate) fn large_state_format(channel: &Channel, log: &Logger) -> Format<Valu
     within_capacity(values, format, schema.value(), log, |row| &mut row.0)
 }
 
-/// A store as a query reads it.
+/// Returns the store definition for reading.
 pub(crate) fn store(channel: &Channel) -> Store<Key, Values> {
     Store::named(channel.layout.name.clone()).key_format(key_format(channel, None)).value_format(value_format(&channel.value, None))
 }
 
-/// A store as an operator fills it, which drops the rows without a key.
+/// Returns the store definition for operators, which drop rows with a null key.
 pub(crate) fn nullable_store(channel: &Channel, log: &Logger) -> Store<Option<Key>, Values> {
     Store::named(channel.layout.name.clone())
         .key_format(internal_key_format(channel, log).nullable())

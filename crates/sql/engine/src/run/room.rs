@@ -1,5 +1,5 @@
-//! Keeps the state of each group small enough for one record. A group whose state or result could
-//! not be written would stop the query, and with it all other groups.
+//! Limits each group's state to the maximum record size. One oversized group would otherwise stop
+//! the whole query.
 
 use std::sync::Arc;
 
@@ -15,15 +15,14 @@ use crate::step::{Aggregation, Channel, Sink, Step};
 const LIMIT: &str = "max.request.size";
 /// The producer's default, which the brokers' default for a topic just allows.
 const DEFAULT_LIMIT_BYTES: usize = 1 << 20;
-/// This part of a record stays free for its headers, and for the small states that go on growing.
+/// 1/32 of a record is reserved for headers and for small states that keep growing.
 const SPARE_PART: usize = 32;
-/// No format makes a row this many times as large as [`row_bytes`] says. JSON comes closest, with
-/// six bytes for a control character.
+/// An upper bound on serialized size divided by [`row_bytes`]. JSON comes closest, at six bytes per
+/// control character.
 const MOST_EXPANSION: usize = 8;
-/// A state below this size never leaves out a row, so that a count goes on beside a full list.
+/// States below this size are always updated, so that a COUNT continues next to a full list.
 const SMALL_STATE_BYTES: usize = 512;
 
-/// Whether a state of this type has no fixed size.
 pub(super) fn can_grow(state: &SqlType) -> bool {
     state.contains(&|part| matches!(part, SqlType::String | SqlType::Bytes | SqlType::Array(_) | SqlType::Map(..)))
 }
@@ -35,7 +34,8 @@ struct Destination {
 }
 
 impl Destination {
-    /// A row that the format refuses counts as empty. Writing it reports that.
+    /// Returns the serialized size. A row that cannot be serialized counts as empty; the real write
+    /// reports it.
     fn record_bytes(&self, key: &Key, row: &[Value]) -> usize {
         let mut bytes = Vec::new();
         let _ = self.channel.key.write(&self.topic, &key.columns, &mut bytes);
@@ -44,7 +44,6 @@ impl Destination {
     }
 }
 
-/// The room that the records of a persistent query have for the state of a group.
 pub(crate) struct Room {
     limit_bytes: usize,
     /// The last step of the query, which turns a state into the row for `sink`.
@@ -53,7 +52,7 @@ pub(crate) struct Room {
     sink: Destination,
     /// The columns of the store's rows.
     columns: Vec<Column>,
-    /// What fails in `step` is logged when the row is really written.
+    /// A no-op logger: errors in `step` are logged when the row is actually written.
     silence: Logger,
 }
 
@@ -71,7 +70,8 @@ impl Room {
         }
     }
 
-    /// Takes the larger of two states for each call. It stays if two sessions do not fit together.
+    /// Picks the larger state of each aggregate call, as the fallback if two merged sessions are
+    /// too large.
     pub(super) fn larger(&self, first: &[Value], second: &[Value]) -> Row {
         let larger = |index| if self.size(first, index) < self.size(second, index) { &second[index] } else { &first[index] };
         (0..first.len()).map(larger).cloned().collect()
@@ -81,7 +81,7 @@ impl Room {
         row_bytes(&state[index..=index], &self.columns[index..])
     }
 
-    /// Gives calls the states that they had `before`, the largest first, until the group fits.
+    /// Reverts aggregate states to `before`, largest first, until the group fits in a record.
     pub(super) fn make_fit(&self, aggregation: &Aggregation, key: &Key, state: &mut [Value], before: &[Value], report: impl Fn(String)) {
         let first_call = aggregation.kept.len();
         while !self.fits(key, state) {

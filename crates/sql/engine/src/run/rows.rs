@@ -1,5 +1,5 @@
-//! What each step does to one row. An expression that fails gives NULL, and the processing log
-//! hears of it. A row that passes its budget fails the query.
+//! Per-row evaluation of steps. A failed expression yields NULL and is logged. A row that exceeds
+//! its budget fails the query.
 
 use std::fmt::Display;
 use std::time::Instant;
@@ -16,7 +16,7 @@ use crate::processing_log::Logger;
 use crate::source::Source;
 use crate::step::{Aggregation, KeyPart, Op, Step, Term, TimeColumn};
 
-/// Adds to a record's value what else a query can name: headers, pseudo-columns, key and window.
+/// Appends headers, pseudo-columns, key columns and window bounds to a row.
 pub(crate) struct Widening {
     /// For each column of headers, whether it is used, and the one key that it shows.
     headers: Vec<(bool, Option<Name>)>,
@@ -114,8 +114,7 @@ pub(crate) fn explode(functions: &[TableFunction], row: Row, log: &Logger) -> Re
     }))
 }
 
-/// Logs the failure of an aggregate call. One after which every later result would be wrong also
-/// stops the query.
+/// Logs a failed aggregate call, and stops the query if all later results would be wrong.
 fn note(failure: Failure, call: &Expr, row: &[Value], log: &Logger, outcome: &mut Result<(), BoxError>) {
     let message = format!("Error computing {call}: {failure}");
     log.failed(&message, row);
@@ -125,8 +124,7 @@ fn note(failure: Failure, call: &Expr, row: &[Value], log: &Logger, outcome: &mu
 }
 
 impl Aggregation {
-    /// The key of a row's group. A row belongs to none if the key has a NULL in it, or cannot be
-    /// stored.
+    /// Returns a row's group key, or `None` if it has a NULL or cannot be stored.
     pub(crate) fn group(&self, row: &[Value], log: &Logger) -> Result<Option<Key>, OverBudget> {
         const EXCLUDED: &str = "The source row will be excluded from the table.";
         let (layout, mut meter, mut columns) = (&self.store.layout, Meter::default(), Vec::with_capacity(self.by.len()));
@@ -156,9 +154,8 @@ impl Aggregation {
         self.kept.iter().map(|_| Value::Null).chain(self.calls.iter().map(|(_, call)| call.init())).collect()
     }
 
-    /// Adds a row to the state of its group, or takes it out. A call leaves out a row after which
-    /// its state could not be stored. Such a value is never in a state, so taking its row out
-    /// changes nothing either.
+    /// Adds a row to its group's state, or subtracts it. A call skips a row that would make its
+    /// state unserializable, in both directions.
     pub(crate) fn update(&self, state: &mut [Value], row: &[Value], adds: bool, log: &Logger) -> Result<(), BoxError> {
         let (kept, states) = state.split_at_mut(self.kept.len().min(state.len()));
         for (slot, &index) in kept.iter_mut().zip(&self.kept) {
@@ -183,14 +180,15 @@ impl Aggregation {
         outcome
     }
 
-    /// The result counts too, because it would fail each later write of its group.
+    /// Checks that the state and its result are serializable. Either would otherwise fail every
+    /// later write of the group.
     fn check(&self, call: &Aggregate, state: &Value) -> Result<(), String> {
         let format = self.store.layout.value_format.format;
         capacity::check(format, state, call.state_type())?;
         if call.result_type() == call.state_type() { Ok(()) } else { capacity::check(format, &call.result(state), call.result_type()) }
     }
 
-    /// Joins the state of a later session to `state`.
+    /// Merges the state of a later session into `state`.
     pub(crate) fn merge(&self, state: &mut [Value], other: &[Value], log: &Logger) -> Result<(), BoxError> {
         let mut outcome = Ok(());
         for (index, (slot, value)) in state.iter_mut().zip(other).enumerate() {
@@ -203,7 +201,6 @@ impl Aggregation {
         outcome
     }
 
-    /// Turns a group's state into its row.
     pub(crate) fn result(&self, key: Option<&Key>, mut state: Row, window: Option<(i64, i64)>) -> Row {
         for (slot, (_, call)) in state.iter_mut().skip(self.kept.len()).zip(&self.calls) {
             *slot = call.result(slot);
@@ -214,7 +211,7 @@ impl Aggregation {
     }
 }
 
-/// The row that `step` gives for one that its store holds, unless a filter drops it.
+/// Applies the steps after the store to a stored row. `None` if it is filtered out.
 pub(crate) fn since_store(step: &Step, key: &Key, stored: Row, deadline: Option<Instant>, log: &Logger) -> Result<Option<Row>, OverBudget> {
     let (before, meter) = (|stored| since_store(&step.inputs[0], key, stored, deadline, log), &mut Meter::until(deadline));
     match &step.op {
@@ -237,19 +234,19 @@ pub(crate) fn terms_since_store(step: &Step) -> Vec<&Term> {
     [own, terms_since_store(&step.inputs[0])].concat()
 }
 
-/// For the closures that make keys, which cannot return an error. Streams takes an unwinding as
-/// the failure of the record, and this one prints nothing.
+/// Unwinds silently on error, for key closures that cannot return one. Streams treats that as a
+/// failed record.
 pub(crate) fn or_unwind<T>(result: Result<T, OverBudget>) -> T {
     result.unwrap_or_else(|over| std::panic::resume_unwind(Box::new(BoxError::from(over))))
 }
 
 impl TimeColumn {
-    /// The time in a record, or why it has none.
+    /// Extracts a record's timestamp.
     pub(crate) fn read(&self, key: Option<&Key>, row: &[Value]) -> Result<i64, String> {
         self.read_in(if self.in_key { key.map_or(&[][..], |key| &key.columns) } else { row })
     }
 
-    /// `columns` are those of the part that has the time.
+    /// Extracts the timestamp from `columns`, which are the key's or the value's.
     pub(crate) fn read_in(&self, columns: &[Value]) -> Result<i64, String> {
         let time = match (columns.get(self.index), &self.format) {
             (Some(Value::BigInt(time) | Value::Timestamp(time)), _) => *time,

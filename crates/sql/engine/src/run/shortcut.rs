@@ -1,8 +1,8 @@
-//! Runs a query that only filters and computes JSON in one step, from the bytes of a record to those
-//! of its result. Only the columns that expressions look at become values.
+//! The fast path for stateless JSON queries: input bytes to output bytes in one step, decoding only
+//! the columns that expressions use.
 //!
-//! Invariant: it logs nothing. A record for which there is anything to log is left to the query's
-//! operators, before anything is written for it.
+//! Invariant: it logs nothing. A record that needs logging falls back to the operators before
+//! anything is written.
 
 use std::cell::RefCell;
 
@@ -22,9 +22,8 @@ thread_local! {
     static DRAFT: RefCell<Draft> = RefCell::default();
 }
 
-/// Why a record does not come to the end of the shortcut.
 enum Exit {
-    /// The operators take it from its start.
+    /// Fall back to the regular operators.
     Declined,
     Failed(BoxError),
 }
@@ -45,7 +44,7 @@ pub(crate) struct Shortcut {
     /// `None` if the query names only columns of the value.
     widening: Option<Widening>,
     conditions: Vec<Compiled>,
-    /// Each with the column of the value that it only names.
+    /// Each projection, with its input column index if it is a plain column reference.
     selects: Vec<(Compiled, Option<usize>)>,
     is_prefix: bool,
 }
@@ -60,12 +59,12 @@ struct Keys {
 }
 
 impl Shortcut {
-    /// Returns `None` unless the query is of this kind.
+    /// Returns `None` if the query is not eligible for the fast path.
     pub(crate) fn new(step: &Step, sink: &Sink) -> Option<Shortcut> {
         let Op::Project(selects) = &step.op else { return None };
         let reading = step.readings().next().filter(|_| is_only_filtered(&step.inputs[0]) && step.kind == SourceKind::Stream)?;
         let (from, to) = (&reading.channel, &sink.channel);
-        // A registry that is down would keep a record waiting twice.
+        // With the registry down, a record would wait twice: here and in the fallback.
         let has_registry = [from, to].iter().any(|channel| channel.layout.key_format.format.uses_registry());
         let conditions: Vec<_> = step.walk().into_iter().filter_map(condition_of).collect();
         let terms = || conditions.iter().copied().chain(selects.iter().map(|(_, term)| term));
@@ -105,7 +104,7 @@ impl Shortcut {
             let Some(value) = value else { return Ok(false) };
             let outcome = DRAFT.with_borrow_mut(|draft| {
                 let outcome = self.take(passage, key, value, draft);
-                // They can be far larger than their record.
+                // Free the computed values, which can be far larger than their record.
                 draft.computed.clear();
                 outcome
             });
@@ -183,7 +182,7 @@ fn condition_of(step: &Step) -> Option<&Term> {
     if let Op::Filter(condition) = &step.op { Some(condition) } else { None }
 }
 
-/// The operators would draw again for a record that was declined, which would change its chances.
+/// Random expressions are ineligible: re-evaluation in a fallback would skew them.
 fn is_random(expression: &Expr) -> bool {
     let is_named = |name: &str| ["RANDOM", "UUID"].iter().any(|own| own.eq_ignore_ascii_case(name));
     matches!(&expression.kind, ExprKind::Call { name, arguments } if arguments.is_empty() && is_named(name))

@@ -1,4 +1,4 @@
-//! What a statement does to the catalog, once it is known that it may.
+//! The catalog changes of a validated statement.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::properties::Settings;
 use crate::property_map::Properties;
 use crate::source::Source;
 
-/// All from which a statement's change follows. None of it does any I/O.
+/// The inputs from which a statement's catalog change is computed, without I/O.
 #[derive(Clone, Copy)]
 pub(crate) struct Situation<'a> {
     pub(crate) catalog: &'a Catalog,
@@ -28,9 +28,9 @@ pub(crate) struct Situation<'a> {
 pub(crate) struct Change {
     pub(crate) message: String,
     pub(crate) warnings: Vec<String>,
-    /// `IF NOT EXISTS` has found that it does.
+    /// The statement has `IF NOT EXISTS`, and the object exists.
     pub(crate) is_needless: bool,
-    /// A source to add, or to put in the place of the one with its name.
+    /// A source to add or replace.
     pub(crate) put: Option<Arc<Source>>,
     pub(crate) dropped: Option<Arc<Source>>,
     /// A type to add, or without a definition to drop.
@@ -40,9 +40,8 @@ pub(crate) struct Change {
     pub(crate) terminated: Vec<Arc<PersistentQuery>>,
     pub(crate) paused: Vec<Arc<PersistentQuery>>,
     pub(crate) resumed: Vec<Arc<PersistentQuery>>,
-    /// Pairs of sources, by their aliases, whose topics must have equally many partitions.
     pub(crate) copartitioned: Vec<crate::planner::Copartitioned>,
-    /// The name that the statement is about.
+    /// The position of the name that the statement refers to.
     pub(crate) place: Place,
 }
 

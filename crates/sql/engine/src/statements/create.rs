@@ -94,7 +94,6 @@ pub(crate) fn required_topic<'a>(create: &CreateSource, with: WithClause<'a>) ->
         .ok_or_else(|| SqlError::new("Missing required property \"KAFKA_TOPIC\" which has no default value.").at(create.name.place))
 }
 
-/// The columns that the statement lists.
 pub(crate) fn stated_columns(create: &CreateSource) -> LogicalSchema {
     let columns = create.elements.iter().map(|element| {
         let namespace = match &element.constraint {
@@ -108,7 +107,7 @@ pub(crate) fn stated_columns(create: &CreateSource) -> LogicalSchema {
     columns.collect()
 }
 
-/// Gives a format the name of the schema that the statement has named by its id.
+/// Copies the full name of a schema selected by id into the format.
 pub(crate) fn with_registered_name(spec: FormatSpec, facts: Option<&SchemaFacts>) -> FormatSpec {
     match facts.and_then(|facts| facts.full_name.as_deref()) {
         Some(name) => spec.with(property::FULL_SCHEMA_NAME, name),

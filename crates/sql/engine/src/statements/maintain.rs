@@ -132,7 +132,8 @@ pub(crate) enum Control {
     Resume,
 }
 
-/// Without an id it takes all queries. The query of a SOURCE TABLE ends only with its table.
+/// Terminates, pauses or resumes one query, or all if `id` is `None`. A SOURCE TABLE's query ends
+/// only with its table.
 pub(crate) fn control(control: Control, id: Option<&Identifier>, catalog: &Catalog) -> SqlResult<Change> {
     let is_protected = |query: &PersistentQuery| control == Control::Terminate && query.sink.is_none();
     let queries = match id.map(|id| (id, catalog.query(&id.name))) {

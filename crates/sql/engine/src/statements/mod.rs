@@ -1,5 +1,4 @@
-//! Decides what each statement changes, from the catalog alone. A server that takes a statement and
-//! one that replays it run this same code.
+//! Computes the catalog change of a new or replayed statement, from the catalog alone.
 
 pub(crate) mod change;
 pub(crate) mod create;

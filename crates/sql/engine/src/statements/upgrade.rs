@@ -1,5 +1,4 @@
-//! What `CREATE OR REPLACE` may change: nothing that gives records or state that exist already
-//! another meaning.
+//! Checks that `CREATE OR REPLACE` keeps existing records and state valid.
 
 use ottla_sql_formats::{Format, FormatSpec};
 use ottla_sql_language::{Column, Name, SqlError, SqlResult, quoted};

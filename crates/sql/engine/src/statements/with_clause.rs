@@ -33,7 +33,7 @@ const COMMON: [&str; 20] = [
     "VALUE_PROTOBUF_NULLABLE_REPRESENTATION",
 ];
 
-/// What only a stream or table on an existing topic can have.
+/// The properties that are not allowed with AS SELECT.
 const DECLARED: [&str; 4] = ["WINDOW_TYPE", "WINDOW_SIZE", "SOURCE_CONNECTOR", "SOURCED_BY_CONNECTOR"];
 
 #[derive(Clone, Copy)]
@@ -82,8 +82,7 @@ impl<'a> WithClause<'a> {
         self.get(name).is_some()
     }
 
-    /// Whether the statement has been completed as DESCRIBE prints it. Such a one repeats what was
-    /// inferred.
+    /// Whether the statement is DESCRIBE output, with inferred properties spelled out.
     pub(crate) fn is_as_described(self) -> bool {
         self.has("CLEANUP_POLICY")
     }
@@ -98,7 +97,7 @@ impl<'a> WithClause<'a> {
             .at(self.place(name))
     }
 
-    /// For a text that has a syntax of its own.
+    /// Builds the error for a property value that cannot be parsed.
     fn unreadable(self, name: &str, reason: impl std::fmt::Display) -> SqlError {
         SqlError::new(format!("Failed to prepare statement: Configuration {name} is invalid: {reason}")).at(self.place(name))
     }

@@ -1,4 +1,4 @@
-//! What a row goes through inside a query: several partitions, and the formats of stores and internal topics.
+//! Tests of query internals: partitioning, and the formats of stores and internal topics.
 
 use ottla_sql_language::ast::Statement;
 use ottla_streams::RawRecord;

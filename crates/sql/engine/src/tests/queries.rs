@@ -1,4 +1,4 @@
-//! What persistent, push and one-off queries make of records.
+//! Tests of the output of persistent, push and one-off queries.
 
 use ottla_sql_language::ast::Statement;
 use ottla_streams::{RawRecord, StreamsError};

@@ -1,5 +1,5 @@
-//! What users of ksqlDB have reported as surprises. Windows have the size 10 and the grace period
-//! 5.
+//! Tests of behavior that ksqlDB users have reported as surprising. Windows have size 10 and grace
+//! period 5.
 
 use ottla_streams::RawRecord;
 

@@ -15,7 +15,7 @@ use crate::{
     Applied, Command, Engine, FinalRows, Incident, MemoryTopics, OutputRow, ProcessingLog, Properties, PullQuery, Select, TransientQuery,
 };
 
-/// A registry that can be told to refuse a subject's schemas, or to be down.
+/// A mock registry that can reject a subject's schemas or be unavailable.
 #[derive(Default)]
 pub(super) struct Registry {
     inner: MemoryRegistry,

@@ -1,7 +1,7 @@
 //! Guesses the format and the columns of a topic from a sample of its records.
 //!
-//! A `sample` sums up records, and a `shape` the JSON at each place in them. A `projection` reads
-//! records by a guess, and notices those that would change it.
+//! `sample` summarizes records, and `shape` the values at each JSON path. `projection` reads
+//! records with the inferred schema, and detects those that would change it.
 
 mod omissions;
 mod projection;
@@ -43,8 +43,7 @@ impl Guess {
         self.spec.format == Format::Json && !self.spec.is_unwrapped()
     }
 
-    /// Returns whether bytes are of another sort than the usual ones. Such a record is skipped, and
-    /// must not change the guess.
+    /// Whether the record is an outlier, which is skipped and must not change the inferred schema.
     pub fn is_odd(&self, bytes: &[u8]) -> bool {
         match &self.members[..] {
             _ if self.spec.format.uses_registry() => sample::frame(self.part, bytes).is_none(),
@@ -56,7 +55,7 @@ impl Guess {
         }
     }
 
-    /// Returns whether bytes that the format KAFKA may read call for another type all the same.
+    /// Whether these bytes, though readable as KAFKA, contradict the inferred type.
     pub fn is_refuted_by(&self, bytes: &[u8]) -> bool {
         let ([column], Format::Kafka) = (&self.columns[..], self.spec.format) else { return false };
         match (&column.sql_type, self.part) {
@@ -69,8 +68,7 @@ impl Guess {
     }
 }
 
-/// Guesses from a sample, whose last records count as the newest. If it is empty, this takes the
-/// topic's subject, if there is one.
+/// Infers a schema from a sample (newest last), or from the topic's subject if it is empty.
 pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>) -> SqlResult<Guess> {
     let (part, is_framed) = (sample.part, sample.is_framed());
     let frames: Vec<Framed<'_>> = sample.frames.iter().filter_map(|bytes| sample::frame(part, bytes)).collect();
@@ -78,7 +76,7 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
         let subject = subject(topic, part);
         let failed = |error| SqlError::new(format!("Cannot read the schema of the subject {subject}: {error}"));
         let latest = registry.latest(&subject).map_err(failed)?;
-        // Without a subject, bytes may only look like an id, as a long with a window does.
+        // Without a subject, the schema id may be a coincidence, as with a windowed BIGINT key.
         if latest.is_none() && registry.is_discovered() {
             return guess(topic, sample, None);
         }
@@ -101,7 +99,7 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
             (None, None) => {}
         }
     }
-    // The integer 0x0000_0001_0000_0000 also begins like a frame.
+    // The integer 0x0000_0001_0000_0000 also starts like the Confluent wire format.
     if is_framed && sample.counts.of_eight_bytes < sample.counts.all {
         let next = if registry.is_some() { "the registry does not know them; check its URL" } else { "give the URL of the registry" };
         return Err(SqlError::new(format!("The {}s of the topic {topic} name schemas of a Schema Registry: {next}", part.name())));
@@ -109,7 +107,7 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
     Ok(sample.guess_without_schema())
 }
 
-/// Returns whether the schema with this id is Avro's, and reads none of its records to the end.
+/// Whether this is an Avro schema that cannot fully decode any of its sampled records.
 fn reads_none(stored: &StoredSchema, id: SchemaId, frames: &[Framed<'_>]) -> bool {
     let options = Options { refuses_leftovers: true, ..Options::default() };
     let fails = |physical: Physical| frames.iter().filter(|frame| frame.id == id).all(|frame| physical.read(frame.data()).is_err());

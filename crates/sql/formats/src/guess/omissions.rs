@@ -11,21 +11,20 @@ use crate::format::{Format, FormatSpec};
 use crate::registered::Physical;
 use crate::registry::{SchemaRegistry, subject};
 
-/// So many schemas of a topic are compared with its columns, and so many differences are told.
+/// Limits on the schemas compared per topic, and on the differences reported.
 const MAX_SCHEMAS: usize = 1_000;
 const MAX_OMISSIONS: usize = 3;
 
-/// Finds the fields that the records of a topic have by their own schemas, and its columns lack.
+/// Finds fields in the records' writer schemas that the inferred columns lack.
 #[derive(Default)]
 pub struct Omissions {
-    /// The schemas that have been looked at, each with whether it was that of a key, and with the
-    /// indexes of a Protobuf message.
+    /// The schemas checked so far: (is key, id, Protobuf message indexes).
     seen: HashSet<(bool, SchemaId, Vec<i32>)>,
     told: usize,
 }
 
 impl Omissions {
-    /// Returns such a field for the first key or value of a schema, and for a few schemas only.
+    /// Returns an omitted field, at most once per schema and for a limited number of schemas.
     pub fn find(
         &mut self,
         topic: &str,

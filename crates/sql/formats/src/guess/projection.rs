@@ -1,8 +1,6 @@
-//! Reads only the wanted columns of guessed JSON, and builds no tree. It passes over the other
-//! members, but still refuses what is not JSON.
+//! Decodes only the needed columns of inferred JSON, without a tree. The rest is only validated.
 //!
-//! Invariant: a record gives no [`Surprise`] only if a sample with it would have the same kinds at
-//! all wanted places.
+//! Invariant: a record that would change a needed field's type yields a [`Surprise`].
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,18 +18,17 @@ use crate::error::RecordError;
 use crate::json::{as_json, exact_double, skip};
 use crate::layout::java_map;
 
-/// So many short texts are kept, so that one which comes again needs no allocation.
+/// The number of short strings that are interned to save allocations.
 const KEPT_TEXTS: usize = 1 << 10;
 const MAX_KEPT_BYTES: usize = 24;
 
-/// What a query asks of its records. The names are in upper case.
+/// The columns and fields that a query references, in upper case.
 #[derive(Clone, Debug, Default)]
 pub struct Interest {
-    /// The names of all columns and fields.
     pub names: BTreeSet<String>,
-    /// The structs of which it only takes fields by their names.
+    /// The structs that are used only through named fields.
     pub opened: BTreeSet<String>,
-    /// Whether it wants every column that there may be.
+    /// Whether the query selects `*`.
     pub has_star: bool,
 }
 
@@ -44,14 +41,14 @@ impl Interest {
     }
 }
 
-/// How a record differs from the guess, at the wanted places.
+/// How a record deviates from the inferred schema, in the fields that the query uses.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Surprise {
-    /// Says which value does not fit its type. The row is then useless.
+    /// Describes a value that does not fit its type. The row is then invalid.
     pub misfit: Option<String>,
     /// A member that the columns leave out.
     pub member: Option<String>,
-    /// A text column has had its first number.
+    /// A string column contained a number for the first time.
     pub has_number: bool,
 }
 
@@ -113,7 +110,7 @@ impl Projection {
         Projection { part: guess.part, root, wanted: (0..used.len()).filter(|place| used[*place]).collect(), context }
     }
 
-    /// Sets the wanted columns of `row`, which has a place for every column.
+    /// Fills the needed columns of `row`, which has a slot for every column.
     pub fn read(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<Surprise, RecordError> {
         self.wanted.iter().for_each(|place| row[*place] = Value::Null);
         let outcome = self.read_root(bytes, row);
@@ -229,7 +226,8 @@ impl Node {
             }
             (node, first) => {
                 if matches!(first, Some(b'{' | b'[')) {
-                    // A tree counts its depth only from here, but the limit holds for the record.
+                    // Check the depth from the record's root; the tree parser would count only from
+                    // here.
                     skip(&mut Parser::new(parser.rest(), DIALECT), depth)?;
                 }
                 let json = parser.value()?;

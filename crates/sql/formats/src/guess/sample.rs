@@ -1,5 +1,4 @@
-//! Sums up the keys or the values of any number of records in bounded memory, and guesses their
-//! columns if they name no schema.
+//! Summarizes keys or values in bounded memory, and infers the columns of schemaless records.
 
 use std::collections::VecDeque;
 
@@ -11,13 +10,13 @@ use super::Guess;
 use super::shape::{Kind, Member, Mixture, Rules, Shape};
 use crate::format::{Format, FormatSpec, Wrapping};
 
-/// The most columns that a guess has. Members that first occur after them are left out.
+/// Members first seen after this many columns are left out.
 const MAX_COLUMNS: usize = 1_000;
-/// The most fields of all inner objects together.
+/// The limit on the fields of all nested objects together.
 const MAX_INNER_FIELDS: usize = 100_000;
-/// So many of the last records that name a schema are kept.
+/// The number of recent records with a schema id that are kept.
 const MAX_FRAMES: usize = 32;
-/// One record in so many may differ from the others, and counts as odd.
+/// Up to one in this many records may be an outlier.
 const ODD_SHARE: u64 = 20;
 
 pub struct Sample {
@@ -30,7 +29,6 @@ pub struct Sample {
     first_line: Option<(char, usize)>,
 }
 
-/// How many keys or values there were, and how many of each sort.
 #[derive(Default)]
 pub(super) struct Counts {
     pub(super) all: u64,
@@ -47,7 +45,7 @@ pub(super) struct Counts {
 }
 
 impl Sample {
-    /// `is_time` tells the texts that are times.
+    /// `is_time` recognizes strings that are timestamps.
     pub fn new(part: Part, is_time: fn(&str) -> bool) -> Sample {
         let rules = Rules { is_time, room: MAX_INNER_FIELDS };
         Sample { part, counts: Counts::default(), frames: VecDeque::new(), shape: Shape::default(), rules, first_line: None }
@@ -57,7 +55,7 @@ impl Sample {
         self.counts.all == 0
     }
 
-    /// Returns whether most records name a schema.
+    /// Whether most records carry a schema id.
     pub fn is_framed(&self) -> bool {
         self.counts.framed * 2 > self.counts.all
     }
@@ -109,7 +107,7 @@ impl Sample {
         self.first_line.filter(|(_, count)| *count > 1 && self.is_usual(self.counts.like_first_line))
     }
 
-    /// Returns the members of the objects that cannot be columns, because SQL keeps their names.
+    /// Returns the JSON members that cannot be columns because their names are reserved.
     pub fn hidden_members(&self) -> Vec<String> {
         self.shape.members(0, true).into_iter().map(|member| member.spelling).filter(|name| is_system_column(name)).collect()
     }
@@ -167,7 +165,6 @@ impl Sample {
     }
 }
 
-/// Returns whether a value is empty or all white space.
 pub fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().all(u8::is_ascii_whitespace)
 }
@@ -180,7 +177,7 @@ pub(super) fn text(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|text| !text.contains(|it: char| it.is_control() && !it.is_whitespace()))
 }
 
-/// Counts, ids and times begin with two bytes of their sign; doubles of common sizes do not.
+/// A heuristic: typical BIGINTs start with two sign-extension bytes, and typical doubles do not.
 pub(super) fn is_double(bytes: &[u8]) -> bool {
     bytes.len() == 8 && (matches!(bytes[0] & 0x7f, 0x3e..=0x43) || bytes == [0; 8])
 }
@@ -197,7 +194,7 @@ pub(super) fn json_text(part: Part, bytes: &[u8]) -> Option<&str> {
     }
 }
 
-/// Returns the JSON that these bytes are, from the first to the last.
+/// Parses the bytes if they are exactly one JSON value.
 pub(super) fn document(part: Part, bytes: &[u8]) -> Option<Json<'_>> {
     crate::json::document(json_text(part, bytes)?, true).ok()
 }

@@ -1,4 +1,4 @@
-//! Sums up the JSON values that occur at one place of a topic's records, and names their type.
+//! Summarizes the values seen at one JSON path, and infers their type.
 //!
 //! Invariant: the order of the values decides only the order of members, never a type.
 
@@ -10,17 +10,17 @@ use ottla_sql_language::{Field, Name, SqlType, is_system_column};
 
 use crate::json::exact_double;
 
-/// An inner object with more distinct names is taken for a map.
+/// An inner object with more distinct names is treated as a map.
 const MAX_FIELDS: usize = 200;
-/// What nests deeper is a STRING with its JSON.
+/// Values nested deeper become a STRING of their JSON.
 const MAX_DEPTH: usize = 16;
 /// The digits of the widest integer.
 const MAX_DIGITS: u32 = 38;
 
-/// The narrowest type that holds all values of a place. It tells more than its [`SqlType`].
+/// The narrowest type for all values at a JSON path. More specific than its [`SqlType`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// There was nothing but NULL.
+    /// Only NULLs were seen.
     Unknown,
     Boolean,
     BigInt,
@@ -28,7 +28,7 @@ pub enum Kind {
     Double,
     /// Texts that are all times.
     Times,
-    /// It holds anything.
+    /// The fallback, which holds any value.
     Text(Mixture),
     Array(Box<Kind>),
     Map(Box<Kind>),
@@ -36,7 +36,7 @@ pub enum Kind {
     Struct(Vec<Member>),
 }
 
-/// What a text column has that a user may take for its type.
+/// Whether a STRING column also holds numbers or times, so that a user may expect that type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mixture {
     Plain,
@@ -49,7 +49,7 @@ pub enum Mixture {
 pub struct Member {
     /// In upper case, unless two names would then be the same.
     pub name: Name,
-    /// As the records have it.
+    /// The name as spelled in the records.
     pub spelling: String,
     pub kind: Kind,
 }
@@ -132,7 +132,7 @@ impl Shape {
         }
     }
 
-    /// Adds an object whose members are columns. It leaves out the names that come after `most` others.
+    /// Adds a top-level object, keeping at most `most` member names as columns.
     pub(super) fn add_columns(&mut self, node: &Json<'_>, most: usize, rules: &mut Rules) {
         let Objects::Members(known) = self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new())) else { return };
         for (name, value) in node.members().into_iter().flatten() {
@@ -144,7 +144,6 @@ impl Shape {
         }
     }
 
-    /// Returns the shape that takes the values of this name.
     fn member(&mut self, name: &str, room: &mut usize) -> &mut Shape {
         let is_full = |known: &IndexMap<String, Shape>| (known.len() >= MAX_FIELDS || *room == 0) && !known.contains_key(name);
         if matches!(&self.objects, Some(Objects::Members(known)) if is_full(known)) {
@@ -209,7 +208,7 @@ impl Shape {
         }
     }
 
-    /// Returns the kind of values that are all of one sort, unless only a text holds them.
+    /// Returns the common kind of the values, or `None` if only a string can hold them all.
     fn only_kind(&self, depth: usize) -> Option<Kind> {
         match (&self.items, &self.objects) {
             (Some(items), _) => Some(Kind::Array(items.kind(depth + 1).into())),
@@ -235,7 +234,7 @@ impl Shape {
         })
     }
 
-    /// Returns the members of the objects. Those that `are_columns` avoid the names of SQL's own.
+    /// Returns the objects' members. If `are_columns`, system column names are avoided.
     pub(super) fn members(&self, depth: usize, are_columns: bool) -> Vec<Member> {
         let Some(Objects::Members(known)) = &self.objects else { return Vec::new() };
         let mut spellings = HashMap::<String, usize>::new();

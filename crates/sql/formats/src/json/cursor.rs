@@ -1,5 +1,4 @@
-//! Steps through a JSON text. It knows only the plainest values, which most records consist of, and
-//! lends the text to the parser for all others.
+//! A fast JSON cursor for simple values. It delegates all others to the full parser.
 
 use std::borrow::Cow;
 
@@ -8,10 +7,10 @@ use ottla_java::json::{Dialect, Json, Parser, SyntaxError, is_verbatim};
 
 /// The dialect of a value inside the record's object.
 const INNER: Dialect = Dialect { max_depth: DIALECT.max_depth - 1, ..DIALECT };
-/// Any number of so many digits fits an `i64`.
+/// Any number of this many digits fits an `i64`.
 const MAX_DIGITS: usize = 18;
 
-/// A method that looks for a plain value and finds none does not move it.
+/// A position in JSON text. A `plain_*` method that finds no match does not advance it.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor<'a> {
     text: &'a str,
@@ -40,7 +39,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Passes over a comma, a colon or a brace, and the white space around it.
+    /// Skips a comma, a colon or a brace, and the white space around it.
     #[inline(always)]
     pub(super) fn sign(&mut self, sign: u8) -> bool {
         if self.byte() != Some(sign) {
@@ -79,7 +78,7 @@ impl<'a> Cursor<'a> {
         self.text.get(start..start + length)
     }
 
-    /// Reads an integer that fits `T` and is spelled as it would be written.
+    /// Reads an integer in canonical form that fits `T`.
     #[inline(always)]
     pub(super) fn plain_integer<T: TryFrom<i64>>(&mut self) -> Option<T> {
         let is_negative = self.byte() == Some(b'-');
@@ -108,12 +107,10 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Reads any value of a member.
     pub(super) fn value(&mut self) -> Option<Json<'a>> {
         self.parse(Parser::value)
     }
 
-    /// Passes over any value of a member.
     pub(super) fn skip_value(&mut self) -> Option<()> {
         if self.plain_text().is_some() || self.plain_integer::<i64>().is_some() { Some(()) } else { self.parse(|parser| skip(parser, 1)) }
     }
@@ -134,7 +131,7 @@ fn plain_length(bytes: &[u8]) -> usize {
     let (words, rest) = bytes.as_chunks();
     for (index, word) in words.iter().enumerate() {
         let word = u64::from_le_bytes(*word);
-        // A byte of ASCII gets its top bit only by borrowing, which can mislead only later bytes.
+        // An ASCII byte's top bit is set only by a borrow, which affects only later bytes.
         let equal_to = |byte: u8| (word ^ each(byte)).wrapping_sub(each(1));
         let found = (word | word.wrapping_sub(each(b' ')) | equal_to(b'"') | equal_to(b'\\')) & each(0x80);
         if found != 0 {
@@ -144,7 +141,7 @@ fn plain_length(bytes: &[u8]) -> usize {
     words.len() * 8 + rest.iter().take_while(|byte| is_verbatim(&[**byte])).count()
 }
 
-/// Passes over a value that stands inside `depth` arrays and objects.
+/// Skips a value nested `depth` levels deep.
 pub(crate) fn skip(parser: &mut Parser<'_>, depth: usize) -> Result<(), SyntaxError> {
     let (opening, closing) = match parser.peek() {
         Some(b'{') => (b'{', b'}'),

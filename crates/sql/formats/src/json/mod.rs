@@ -57,7 +57,7 @@ pub(crate) fn document(text: &str, is_strict: bool) -> Result<json::Json<'_>, Re
     Ok(document)
 }
 
-/// Returns the first value of a record that has more behind it, such as the window of a key.
+/// Returns the first JSON value of a record with trailing bytes, such as a key's window.
 pub(crate) fn first_of_more(bytes: &[u8]) -> Option<String> {
     let text = leading_text(bytes, |text| document(text, false).is_ok()).ok()?;
     let mut parser = Parser::new(&text, DIALECT);
@@ -73,7 +73,7 @@ impl Json {
         Transcript::new(scanner, (&self.fields, &to.fields), copies, looked_at)
     }
 
-    /// Returns what [`Json::read_tree`] would, or leaves the record to that.
+    /// The fast path for [`Json::read_tree`]. `None` means fall back to it.
     pub(crate) fn scan(&self, input: Input<'_>) -> Option<Row> {
         let scanner = self.scanner.as_ref()?;
         let mut row = Row::with_capacity(self.fields.len());
@@ -82,7 +82,7 @@ impl Json {
         scanner.read(input.bytes, &mut row, want, |_, _| {}).map(|()| row)
     }
 
-    /// Reads any record, or says what is wrong with it.
+    /// The slow path, which reads any record and produces the errors.
     pub(crate) fn read_tree(&self, input: Input<'_>) -> Result<Row, RecordError> {
         if input.bytes.starts_with(&[0, 0]) {
             return Err(RecordError::record("It begins as a Schema Registry's records do; use the format JSON_SR, AVRO or PROTOBUF"));

@@ -12,10 +12,9 @@ use ottla_wire::internal::java::number::parse_double;
 use crate::decimals;
 use crate::layout::{from_base64, java_map, time};
 
-/// Up to so many pairs of a field and a member, comparing each pair is quicker than hashing.
+/// Up to this many (field, member) pairs, a linear search beats hashing.
 const FEW_PAIRS: usize = 1_024;
 
-/// Why a value does not fit, and where it is.
 pub(super) struct Unfit {
     reason: String,
     path: String,
@@ -85,7 +84,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// A value that `is_used` denies is checked, but not made.
+    /// Converts a value. Unless `is_used`, it is only validated.
     pub(super) fn value(self, node: &Json<'_>, sql_type: &SqlType, is_used: bool) -> Result<Value, Unfit> {
         Ok(match (sql_type, node) {
             (_, Json::Null) => Value::Null,
@@ -152,7 +151,7 @@ impl Reader {
         })
     }
 
-    /// Java cuts off a fraction, and keeps the lowest 64 bits.
+    /// Like Java, truncates the fraction and keeps the low 64 bits.
     fn integer(self, node: &Json<'_>, sql_type: &SqlType) -> Result<i64, Unfit> {
         let text = match node {
             Json::Number(text) => text,
@@ -170,7 +169,7 @@ impl Reader {
 
     /// A field takes the last member of its name, or else the last one that has its name in upper case.
     pub(super) fn fields(self, members: &Members<'_>, fields: &[Field], uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, Unfit> {
-        // A guess gives each spelling of a name its own field, and no other field takes its value.
+        // In an inferred schema each spelling of a name has its own field, which alone matches it.
         let spelled: Vec<&str> = fields.iter().map(|field| &*field.name).filter(|name| self.is_strict && upper(name) != *name).collect();
         let is_free = |own: &str| !spelled.contains(&own);
         let index = (members.len().saturating_mul(fields.len()) > FEW_PAIRS).then(|| {

@@ -1,7 +1,7 @@
 //! Reads the members of an object straight into a row, without a tree.
 //!
-//! Invariant: it gives the row that the tree would, or declines the record. It declines every record
-//! that is at fault, so that errors have one source, and one with two members for the same field.
+//! Invariant: it yields the same row as the tree parser, or declines. It declines duplicate
+//! members, and all invalid records so that errors have one source.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::ops::Range;
@@ -13,12 +13,11 @@ use ottla_sql_language::{Field, SqlType, Value};
 use super::cursor::Cursor;
 use super::read::Reader;
 
-/// What the caller does with a field.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Want {
-    /// Nothing, but the member must fit the type.
+    /// Only type-check the member.
     Check,
-    /// It copies a plain member's bytes, and needs the value only of another.
+    /// Copy the bytes of a simple value, and decode any other.
     Copy,
     Value,
 }
@@ -26,7 +25,7 @@ pub(super) enum Want {
 #[derive(Clone)]
 pub(super) struct Scanner {
     slots: Box<[Slot]>,
-    /// The name of each field in upper case, with its place, in the order of [`compare`].
+    /// The name of each field in upper case, with its index, in the order of [`compare`].
     by_name: Box<[(Box<[u8]>, usize)]>,
 }
 
@@ -35,7 +34,7 @@ struct Slot {
     field: Field,
     /// Its name has no letter in lower case, so it takes a member in any case.
     ignores_case: bool,
-    /// The name in quotes, in pieces of eight bytes, each with the bits that a member's must share.
+    /// The quoted name in 8-byte words, each with a mask of the bits that must match.
     pattern: Box<[(u64, u64)]>,
 }
 
@@ -49,7 +48,7 @@ impl Slot {
         Slot { field: field.clone(), ignores_case, pattern }
     }
 
-    /// It may miss its name in the last bytes of a record.
+    /// May give a false negative near the end of a record.
     #[inline(always)]
     fn is_named_by(&self, bytes: &[u8]) -> bool {
         let (words, _) = bytes.as_chunks();
@@ -74,8 +73,7 @@ impl Scanner {
         (are_distinct && are_plain).then(|| Scanner { slots: fields.iter().map(Slot::new).collect(), by_name })
     }
 
-    /// Fills `row`, which has a NULL for each field. `plain` hears where a field's member is, if it
-    /// has the bytes that its value would be written with.
+    /// Fills the all-NULL `row`. `plain` gets the position of each canonically encoded member.
     #[inline(always)]
     pub(super) fn read(
         &self,
@@ -108,8 +106,7 @@ impl Scanner {
         Some(())
     }
 
-    /// Reads a member's name, and returns the place of its field. It passes over a member that has
-    /// none. Most records have their members in one order, which saves the search.
+    /// Returns the next member's field index, trying `expected` first. Skips unknown members.
     #[inline(always)]
     fn next_field(&self, cursor: &mut Cursor<'_>, expected: usize) -> Option<Option<usize>> {
         if let Some(slot) = self.slots.get(expected).filter(|slot| slot.is_named_by(cursor.rest())) {
@@ -140,19 +137,18 @@ impl Scanner {
     }
 }
 
-/// The fields that a record has had members for.
 #[derive(Default)]
 struct Order {
-    /// The place after that of the last one.
+    /// The index after the last field seen.
     expected: usize,
-    /// No field from this place on has had one.
+    /// No field from this index on has been seen.
     untouched: usize,
-    /// In a wider row some fields share a bit, which at worst leaves a good record to the tree.
+    /// A bitset. In wider rows fields share a bit, which at worst causes a needless fallback.
     seen: u128,
 }
 
 impl Order {
-    /// Returns `None` if the field may have had a member before.
+    /// Marks a field as seen. Returns `None` if it may be a duplicate.
     #[inline(always)]
     fn note(&mut self, place: usize) -> Option<()> {
         let bit = 1 << (place % u128::BITS as usize);
@@ -166,7 +162,7 @@ impl Order {
 
 #[inline(always)]
 fn read_plain(cursor: &mut Cursor<'_>, sql_type: &SqlType, want: Want, value: &mut Value) -> Option<()> {
-    // As with a tree, a field that is only checked is NULL only if that saves an allocation.
+    // Like the tree parser, leave a check-only field NULL only if that saves an allocation.
     let (makes_text, makes_other) = (want == Want::Value, want != Want::Copy);
     match sql_type {
         SqlType::String => set(value, makes_text, cursor.plain_text()?, |text| Value::String(Arc::from(text))),

@@ -1,5 +1,4 @@
-//! Makes one JSON object from another. A column that is only passed on keeps its bytes, if those are
-//! what writing its value would give.
+//! Transcodes JSON objects. Pass-through columns in canonical form are copied as bytes.
 
 use std::ops::Range;
 
@@ -9,26 +8,23 @@ use ottla_sql_language::{Field, Row, SqlType, Value};
 use super::scan::{Scanner, Want};
 use super::write;
 
-/// How the values of one topic become those of another.
 pub struct Transcript {
     scanner: Scanner,
-    /// For each column that is read.
     wants: Box<[Want]>,
     members: Box<[Member]>,
 }
 
-/// A column that is written.
 struct Member {
     head: Box<[u8]>,
     sql_type: SqlType,
-    /// The column that it repeats.
+    /// The input column that it copies.
     copy: Option<usize>,
 }
 
-/// A record between its reading and its writing. The next one can use its memory again.
+/// Reusable buffers for a record that has been read but not yet written.
 #[derive(Default)]
 pub struct Draft {
-    /// It has the values of the columns that are looked at. The caller may append others.
+    /// The decoded columns. The caller may append more.
     pub row: Row,
     /// The values of the written columns that are not copies, in their order.
     pub computed: Row,
@@ -83,7 +79,7 @@ impl Transcript {
         (to.len() == copies.len()).then(|| Transcript { scanner, wants: wants.into(), members: members.into() })
     }
 
-    /// Returns false if the record is left to `Serde::read`, as every one is that is at fault.
+    /// Returns false if the caller must fall back to `Serde::read`, as for every invalid record.
     pub fn read(&self, record: &[u8], draft: &mut Draft) -> bool {
         draft.reset(self.wants.len());
         let Draft { row, places, .. } = draft;

@@ -1,4 +1,4 @@
-//! Finds the schema for each record that is read or written, and remembers it.
+//! Resolves and caches the schemas of records that are read or written.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -39,7 +39,6 @@ impl Source {
     }
 }
 
-/// Writes the columns under one schema.
 struct Target {
     physical: Physical,
     writing: Writing,
@@ -58,12 +57,11 @@ impl Target {
     }
 }
 
-/// A schema with which records were written.
 struct Written {
     stored: StoredSchema,
     /// One for each Protobuf message that records have had, and one in all for the other formats.
     sources: RwLock<Sources>,
-    /// Only a record that may lack the path of its message needs it.
+    /// Parsed lazily, for records that may lack their Protobuf message indexes.
     parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
 }
 
@@ -75,7 +73,7 @@ impl Written {
 
 type Sources = Cache<Vec<i32>, Result<Arc<Source>, RecordError>>;
 
-/// A format whose records name their schemas.
+/// A format whose records carry a Schema Registry id.
 pub(crate) struct Registered {
     spec: FormatSpec,
     part: Part,
@@ -85,7 +83,7 @@ pub(crate) struct Registered {
     plain: Option<Json>,
     registry: Option<Arc<dyn SchemaRegistry>>,
     written: RwLock<Writers<Arc<Written>>>,
-    /// By their topics.
+    /// Keyed by topic.
     targets: RwLock<HashMap<String, Arc<Target>>>,
 }
 

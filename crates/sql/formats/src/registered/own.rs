@@ -1,4 +1,4 @@
-//! The schemas that SQL makes for its own columns.
+//! Generates Avro, Protobuf and JSON schemas from SQL columns.
 
 use ottla_data::registry::{self, Options};
 use ottla_data::{Field, Schema, Type};
@@ -80,7 +80,7 @@ fn connect_schema(sql_type: &SqlType, avro_name: Option<&str>) -> Schema {
     schema.with_optional(true)
 }
 
-/// Returns Avro's complaint about the first name that it does not allow.
+/// Fails with Avro's error for the first invalid name.
 fn check_avro_names(schema: &Schema) -> Result<(), String> {
     let check = |name: &str| match name.chars().next() {
         None => Err("Empty name".to_owned()),

@@ -14,10 +14,10 @@ use crate::registry::{SchemaRegistry, StoredSchema};
 
 pub struct Physical {
     plan: Box<dyn Plan>,
-    /// What stands before the data: the id, and the indexes of a Protobuf message.
+    /// The wire format prefix: the schema id and any Protobuf message indexes.
     prefix: Vec<u8>,
     id: i32,
-    /// It takes what the plan has to tell.
+    /// Receives the conversion plan's warnings.
     registry: Option<Arc<dyn SchemaRegistry>>,
 }
 
@@ -26,7 +26,7 @@ fn unusable(stored: &StoredSchema, reason: impl std::fmt::Display) -> RecordErro
 }
 
 impl Physical {
-    /// Of a Protobuf schema it takes the message with this name, or else the first.
+    /// For Protobuf, selects the named message, or the first by default.
     pub fn named(stored: &StoredSchema, message: Option<&str>, options: Options) -> Result<Physical, RecordError> {
         let parsed = stored.parse().map_err(|error| unusable(stored, error))?;
         let path = match (stored.schema.schema_type, message) {
@@ -40,7 +40,7 @@ impl Physical {
         Physical::of(stored, &*parsed, &path, options)
     }
 
-    /// Of a Protobuf schema it takes the message at the indexes that a record names.
+    /// For Protobuf, selects the message by a record's message indexes.
     pub fn at(stored: &StoredSchema, path: &[i32], options: Options) -> Result<Physical, RecordError> {
         let parsed = stored.parse().map_err(|error| unusable(stored, error))?;
         if !path.is_empty() && !has_message(&*parsed, path) {

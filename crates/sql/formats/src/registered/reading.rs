@@ -1,4 +1,4 @@
-//! From Connect's values to those of columns. The names and types of a schema are matched once.
+//! Converts Connect values to SQL values. Names and types are matched once per schema.
 
 use std::collections::HashMap;
 
@@ -9,16 +9,15 @@ use crate::decimals;
 use crate::error::RecordError;
 use crate::layout::{java_map, misfit};
 
-/// How the values of one of Connect's schemas become those of one type.
 pub(super) enum Reading {
     Scalar(SqlType),
     /// A decimal that gets the column's scale.
     Fitted(u32, u32),
     Array(Box<Reading>),
     Map(Box<[Reading; 2]>),
-    /// The number of fields, and for each of Connect's the field that takes it.
+    /// The number of SQL fields, and the target of each Connect field.
     Struct(usize, Vec<Option<(usize, Reading)>>),
-    /// The types do not match, which refuses even a null.
+    /// The types do not match. Even a null is rejected.
     Mismatch(String),
 }
 
@@ -58,7 +57,7 @@ impl Reading {
         }
     }
 
-    /// Returns the fields of a struct. A text that `uses` denies stays NULL.
+    /// Converts a struct's fields. Strings for which `uses` is false stay NULL.
     pub(super) fn fields(&self, value: Connect, uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, RecordError> {
         match (self, value) {
             (Reading::Struct(count, members), Connect::Struct(own)) => {

@@ -1,4 +1,4 @@
-//! From the values of columns to Connect's, under the schema with which they are written.
+//! Converts SQL values to Connect values of the writer schema.
 
 use std::collections::HashMap;
 
@@ -10,8 +10,7 @@ use crate::error::RecordError;
 use crate::format::Format;
 use crate::layout::misfit;
 
-/// How the values of one type become those of one of Connect's schemas. The format's writer refuses
-/// a scalar that its schema cannot hold.
+/// A conversion plan for one type. The format's writer rejects scalars that do not fit.
 pub(super) enum Writing {
     Scalar,
     /// A decimal that gets this precision and scale.

@@ -1,5 +1,4 @@
-//! A registry that is reached over HTTP. Its requests run on a thread of its own, so a caller may be
-//! on any thread, also on one of Tokio's.
+//! A blocking Schema Registry client. It has its own thread, so Tokio workers may call it too.
 
 use std::collections::BTreeMap;
 use std::sync::{OnceLock, mpsc};
@@ -36,13 +35,12 @@ impl HttpRegistry {
         Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new(), notices: Notices::logged() })
     }
 
-    /// Runs the requests on a runtime that others drive. A client that others use too needs that,
-    /// because its connections end with the runtime that has opened them.
+    /// Runs requests on an existing runtime. A shared client needs this, because connections close
+    /// with the runtime that opened them.
     pub fn on_runtime(registry: Registry, runtime: Handle) -> HttpRegistry {
         HttpRegistry { thread: OnceLock::from(Ok((runtime, oneshot::channel().0))), ..HttpRegistry::from(registry) }
     }
 
-    /// Returns the asynchronous client that this registry calls.
     pub fn client(&self) -> &Registry {
         &self.registry
     }
@@ -66,8 +64,7 @@ impl HttpRegistry {
         let (handle, _) = self.thread.get_or_init(start).as_ref().map_err(|error| SerdesError::Config(error.clone()))?;
         let (sender, answer) = mpsc::channel();
         handle.spawn(async move { drop(sender.send(request.await)) });
-        // A worker of Tokio's hands its tasks on before it waits. In `ottla serve` the registry is among
-        // them, and so is the broker.
+        // Hand off the Tokio worker's tasks first: they may include the registry and broker.
         let is_worker = Handle::try_current().is_ok_and(|caller| caller.runtime_flavor() == RuntimeFlavor::MultiThread);
         let answer = if is_worker { tokio::task::block_in_place(|| answer.recv()) } else { answer.recv() };
         answer.unwrap_or_else(|_| Err(SerdesError::Unavailable("the request to the schema registry was abandoned".to_owned())))
@@ -100,7 +97,7 @@ fn unless_absent<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesE
     }
 }
 
-/// A reference that leads nowhere is an error, and not a schema that is absent.
+/// Resolves a schema's references. A dangling one is an error, not a missing schema.
 async fn resolved(registry: &Registry, found: Result<RegisteredSchema, SerdesError>) -> Result<Option<StoredSchema>, SerdesError> {
     let Some(found) = unless_absent(found)? else { return Ok(None) };
     let found = registry.resolve(found).await?;
@@ -141,8 +138,8 @@ impl SchemaRegistry for HttpRegistry {
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
         let (registry, subject, schema) = (self.registry.clone(), subject.to_owned(), schema.clone());
         let request = async move {
-            // A new version would inherit the subject's rules, but not the tags that they look for.
-            // One that exists does no harm, and a stream may only want to read with it.
+            // A new version would inherit the subject's rules without their tags. An existing
+            // version is allowed, since the stream may only read.
             let registered = match Permit::ask(&registry, Some(&subject), DISABLE_RULES).await {
                 Ok(_) => registry.register(&subject, &schema, false).await?,
                 Err(refusal) => {

@@ -1,4 +1,4 @@
-//! What a registry can be asked, and what it answers.
+//! The `SchemaRegistry` trait and its types.
 
 use std::sync::Arc;
 
@@ -25,39 +25,36 @@ impl StoredSchema {
         ottla_schema::parse(self.schema.schema_type, &self.schema.text, &self.dependencies, Strictness::Stored)
     }
 
-    /// Returns the bytes of all texts.
+    /// The total size of the schema texts in bytes.
     pub(crate) fn size(&self) -> usize {
         self.schema.text.len() + self.dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>()
     }
 }
 
-/// A Schema Registry. Each call blocks its thread until there is an answer. `None` means that the
-/// registry itself has said that it has no such schema.
+/// A blocking Schema Registry client. `None` means that the registry reported no such schema.
 pub trait SchemaRegistry: Send + Sync {
     /// `subject` lets the registry find the context of the id.
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError>;
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError>;
 
-    /// Returns whether the user has not named it, so that it may have nothing to do with a topic.
+    /// Whether the registry was auto-detected, and so may be unrelated to the topic.
     fn is_discovered(&self) -> bool {
         false
     }
 
-    /// Adds the schema to the subject unless it is there, and returns its id. It adds none to a
-    /// subject with a rule that runs on a write.
+    /// Returns a schema's id, registering it if new. Subjects with write rules reject new ones.
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError>;
 
-    /// Refuses to write with a schema if it, or the subject, has a rule that runs on a write. A
-    /// registry that keeps no rules refuses nothing.
+    /// Fails if the schema or subject has a write rule. Registries without rules never fail.
     fn check_rules(&self, _subject: &str, _id: i32) -> Result<(), RegistryError> {
         Ok(())
     }
 
-    /// Passes on what the user must know about records that were read or written by its schemas.
+    /// Reports a warning about records that were read or written with its schemas.
     fn tell(&self, _text: &str) {}
 
-    /// Returns what is new to tell about the schemas with which records were read.
+    /// Returns the new warnings about the schemas of records that were read.
     fn notices(&self) -> Vec<String> {
         Vec::new()
     }
@@ -65,7 +62,6 @@ pub trait SchemaRegistry: Send + Sync {
     /// Refuses a schema that [`register`](Self::register) would find incompatible, and changes nothing.
     fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError>;
 
-    /// Returns the subjects that begin with `prefix`.
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError>;
 
     /// Deletes a subject if it exists. Its ids stay readable unless the deletion is `permanent`.

@@ -1,4 +1,4 @@
-//! Guesses from samples.
+//! Tests of schema inference from sampled records.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

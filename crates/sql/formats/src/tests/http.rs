@@ -1,4 +1,4 @@
-//! The registry over HTTP, against a server with prepared answers.
+//! Tests of the HTTP registry client against canned responses.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -7,7 +7,6 @@ use ottla_schema::SchemaType;
 
 use crate::{Fault, Format, FormatSpec, HttpRegistry, Part, RegistryError, SchemaRegistry, SchemaText, Serde};
 
-/// Returns a registry that gives each request the next of `answers`.
 fn answering(answers: &[(u16, &'static str)]) -> HttpRegistry {
     let (listener, answers) = (TcpListener::bind("127.0.0.1:0").unwrap(), answers.to_vec());
     let registry = HttpRegistry::from_url(&format!("http://{}", listener.local_addr().unwrap())).unwrap();

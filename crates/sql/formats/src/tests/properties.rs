@@ -1,4 +1,4 @@
-//! What holds for all types, values and bytes.
+//! Property tests over random types, values and bytes.
 
 use ottla_sql_language::{BigDecimal, Field, SqlType};
 use proptest::collection::vec;

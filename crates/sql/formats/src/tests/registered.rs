@@ -1,4 +1,4 @@
-//! The formats with schemas, and what an unhappy registry does to them.
+//! Tests of the Schema Registry formats, including registry failures.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -139,7 +139,7 @@ fn json_with_a_schema_may_be_followed_by_a_window() {
     }
 }
 
-/// Returns what is to blame for a record when the registry answers so.
+/// Returns how a read error is classified after this registry response.
 fn fault_after(status: &'static str, body: &'static str) -> Fault {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

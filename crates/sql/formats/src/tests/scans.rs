@@ -1,4 +1,4 @@
-//! Reading JSON without a tree gives what the tree gives, and a transcript what writing its row does.
+//! Tests that the JSON scanner and transcoder agree with the tree parser and the row writer.
 
 use ottla_wire::common::random::Random;
 
@@ -10,7 +10,7 @@ use crate::layout::Input;
 const TYPES: &str =
     "STRING|STRING|INT|BIGINT|BOOLEAN|TIMESTAMP|DOUBLE|DATE|TIME|BYTES|DECIMAL(5,2)|ARRAY<INT>|MAP<STRING,STRING>|STRUCT<A INT>";
 const NAMES: &str = "A|a|B|b|SS|I|Id|ID|SIX_CH|SEVEN_7|A_NAME_OF_THREE_WORDS|a_name_of_three_words|@|{|É|_";
-/// Each is one of `NAMES` in some sense, or differs from one in the bit that tells the cases apart.
+/// Near misses of `NAMES`: other spellings, or names that differ only in the ASCII case bit.
 const ODD_NAMES: &str = r#"ß|ı|é|\u0041|\u0061|`|[|\u007f||six_cH|seven_7|SEVEN_8|A_NAME_OF_THREE_WORDZ|A\"|a\\|other"#;
 const NUMBERS: &str = "0|7|-7|42|-0|007|-01|2147483647|2147483648|-2147483648|-2147483649|999999999999999999|9223372036854775807|\
     -9223372036854775808|9223372036854775808|123456789012345678901234567890|1.0|1.5|1e2|1E2|-1e-2|1e999";

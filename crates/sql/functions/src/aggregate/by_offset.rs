@@ -1,9 +1,7 @@
 //! `EARLIEST_BY_OFFSET` and `LATEST_BY_OFFSET`.
 //!
-//! Each value is kept with a number that tells its order of arrival, for when sessions merge. Differs:
-//! ksqlDB counts from 0 after each start, so that it takes new values for old ones; here the numbers
-//! follow the clock. And where sessions with more than n values merge, ksqlDB's `LATEST_BY_OFFSET` keeps
-//! the oldest.
+//! Each value has a sequence number for merging sessions. Unlike ksqlDB's, which restart at 0, they
+//! follow the clock. Also, ksqlDB's `LATEST_BY_OFFSET` keeps the oldest n values in a merge.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::sync::atomic::{AtomicI64, Ordering};

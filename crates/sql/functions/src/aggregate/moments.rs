@@ -89,7 +89,7 @@ impl Moments {
         if !value.is_null() {
             let (old, value) = (State::of(state)?, Total::of(value)?);
             let mut new = State { sum: old.sum.plus(value, sign), count: old.count + sign, squares: old.squares };
-            // Rounding must not leave a rest, which could be negative, when rows are taken out.
+            // Subtracting rows must not leave a rounding residue, which could be negative.
             new.squares += if sign > 0 { new.share_of(value) } else { -old.share_of(value) };
             if new.count < 2 || new.squares < 0.0 {
                 new.squares = 0.0;

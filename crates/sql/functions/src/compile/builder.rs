@@ -1,4 +1,4 @@
-//! Walks an expression once, and makes the type and the code of each part.
+//! Type-checks and compiles an expression in one pass.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) enum Purpose {
     /// Only the type is wanted. As in ksqlDB, casts and most predicates are then not entered.
     Typing,
     Running,
-    /// A failure of a part is a failure of the whole.
+    /// For pull queries: a failed subexpression fails the whole expression.
     Pulling,
 }
 
@@ -35,8 +35,7 @@ pub(super) struct Builder<'a> {
     /// The parameters of the enclosing lambdas, from the outermost on.
     pub(super) variables: Vec<(Name, SqlType)>,
     pub(super) used: BTreeSet<usize>,
-    /// The next node is all that a selected column consists of, or only one part of it is wanted.
-    /// Its decimals keep their scales.
+    /// Whether the next node keeps its decimal scales: it is a whole column, or only partly read.
     pub(super) keeps_scales: bool,
 }
 
@@ -78,7 +77,7 @@ impl Builder<'_> {
         Ok(nodes)
     }
 
-    /// Joins operands that are built already, so that this large frame is not part of the recursion.
+    /// Combines compiled operands. Separate, to keep its large stack frame out of the recursion.
     fn operation<'e>(&self, expr: &'e Expr, operands: Vec<Node<'e>>) -> SqlResult<Node<'e>> {
         match &expr.kind {
             ExprKind::Array(_) => return self.array(expr, operands),
@@ -122,7 +121,7 @@ impl Builder<'_> {
         if self.settings.casts_preserve_nulls { Mode::Explicit } else { Mode::ExplicitPrintingNull }
     }
 
-    /// Makes a failure of this part a NULL in the whole, and reports it.
+    /// Wraps a subexpression so that an error is reported and yields NULL.
     pub(super) fn guard<'e>(&self, node: Node<'e>, what: &str) -> Node<'e> {
         if self.purpose != Purpose::Running || !self.settings.nested_errors_are_null || node.constant.is_some() {
             return node;
@@ -254,7 +253,7 @@ impl Builder<'_> {
     }
 }
 
-/// A part of which only the type is wanted.
+/// Returns a node that is only for type checking.
 pub(super) fn typed(expr: &Expr, sql_type: Option<SqlType>) -> Node<'_> {
     Node { constant: None, ..Node::constant(expr, sql_type, Value::Null) }
 }
@@ -366,8 +365,7 @@ fn composite<'e>(
     Ok(Node { parts, ..Node::new(expr, sql_type, code) })
 }
 
-/// Gives decimals the places of their types. GREATEST and LEAST can return fewer, and Protobuf and
-/// JSON Schema keep what a record has.
+/// Rescales decimals to their type. GREATEST, LEAST, Protobuf and JSON_SR may yield other scales.
 fn at_scale(node: Node<'_>) -> Node<'_> {
     let passes_on = matches!(
         node.expr.kind,

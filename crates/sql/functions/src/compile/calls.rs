@@ -14,7 +14,6 @@ use crate::function::{Body, Folding, Function, FunctionKind, Setup};
 use crate::limits::check_type;
 use crate::signature::{Actual, Bindings, Declared, choose, joined};
 
-/// A call whose overload has been chosen.
 pub(super) struct Call {
     pub(super) function: &'static Function,
     pub(super) result: SqlType,

@@ -9,7 +9,7 @@ use crate::cast::{self, Mode};
 use crate::decimal;
 
 enum Mismatch {
-    /// The types do not go together. An enclosing constructor tells it in its own words.
+    /// Incompatible types. An enclosing constructor rewords the error.
     Types(SqlError),
     Other(SqlError),
 }

@@ -1,4 +1,4 @@
-//! The compiler, and the three kinds of thing that it makes.
+//! Compiles scalar expressions, aggregate calls and table function calls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl<'a> Compiler<'a> {
         Compiler { columns: by_name, settings, purpose: Purpose::Running }
     }
 
-    /// Follows ksqlDB's rule for pull queries, in which a failure of a part makes the whole expression NULL.
+    /// Uses ksqlDB's pull query semantics: a failed subexpression makes the whole expression NULL.
     pub fn for_pull_query(self) -> Compiler<'a> {
         Compiler { purpose: Purpose::Pulling, ..self }
     }
@@ -79,7 +79,6 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    /// Compiles a call of an aggregate function, with the expressions that are its arguments.
     pub fn aggregate(&self, call: &Expr) -> SqlResult<Aggregate> {
         let (resolved, builder) = self.resolve(call, FunctionKind::Aggregate)?;
         let folding = resolved.folding(&builder).map_err(|error| error.at(call.place))?;
@@ -91,7 +90,6 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    /// Compiles a call of a table function, with the expressions that are its arguments.
     pub fn table_function(&self, call: &Expr) -> SqlResult<TableFunction> {
         let (Call { function, result, values, .. }, builder) = self.resolve(call, FunctionKind::Table)?;
         let Body::Table(body) = function.body else { return Err(SqlError::new(format!("{call} is not a table function."))) };
@@ -141,16 +139,14 @@ impl Compiled {
         &self.columns
     }
 
-    /// Returns the value for `row`. If the expression fails, the value is NULL and `report` hears why.
-    /// A failure in a cast, in a constructor or in a call that is an argument makes only that part NULL.
-    /// The value stays on the meter.
+    /// Evaluates `row` and charges the result to `meter`. An error goes to `report` and yields
+    /// NULL; in a cast, constructor or nested call, only for that subexpression.
     pub fn evaluate(&self, row: &[Value], meter: &mut Meter, report: Report) -> Result<Value, OverBudget> {
         let value = Context::run(row, (&self.budget, &mut *meter), report, &*self.code)?;
         meter.keep(&self.budget, &value, self.sql_type()).map(|()| value)
     }
 
-    /// Counts on the meter what [`Compiled::evaluate`] would, for a number, a boolean or a text of
-    /// `text_bytes` that the caller copies without making the value.
+    /// Charges `meter` as [`Compiled::evaluate`] would, for a scalar that is copied undecoded.
     #[inline]
     pub fn count_copy(&self, meter: &mut Meter, text_bytes: usize) -> Result<(), OverBudget> {
         meter.keep_bytes(&self.budget, text_bytes)
@@ -165,8 +161,7 @@ impl Compiled {
     }
 }
 
-/// A call of an aggregate function, whose state is a value of [`Aggregate::state_type`]. It is
-/// cheap to clone.
+/// A compiled aggregate call. Cheap to clone.
 #[derive(Clone)]
 pub struct Aggregate {
     folding: Folding,
@@ -189,7 +184,7 @@ impl Aggregate {
         &self.columns
     }
 
-    /// Returns whether rows can be taken out again, which an aggregation of a table needs.
+    /// Whether rows can be subtracted, as table aggregations require.
     pub fn can_undo(&self) -> bool {
         self.folding.fold.can_undo()
     }
@@ -207,18 +202,17 @@ impl Aggregate {
         meter.keep(&self.budget, state, Some(self.state_type()))
     }
 
-    /// Takes `row` out of `state` again.
+    /// Subtracts `row` from `state`.
     pub fn undo(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: Report) -> Result<(), OverBudget> {
         let undo = |context: &mut Context| with_values(&self.arguments, context, |arguments, _| self.folding.fold.undo(state, arguments));
         Context::run(row, (&self.budget, meter), report, undo)
     }
 
-    /// Joins the state of a later session to `state`.
+    /// Merges the state of a later session into `state`.
     pub fn merge(&self, state: &mut Value, other: &Value, report: Report) {
         self.folding.fold.merge(state, other).unwrap_or_else(report);
     }
 
-    /// Returns what the query shows for `state`.
     pub fn result(&self, state: &Value) -> Value {
         self.folding.fold.result(state)
     }
@@ -236,7 +230,7 @@ pub struct TableFunction {
 }
 
 impl TableFunction {
-    /// The type of each value that it gives.
+    /// The type of the output values.
     pub fn sql_type(&self) -> &SqlType {
         &self.sql_type
     }
@@ -246,8 +240,7 @@ impl TableFunction {
         &self.columns
     }
 
-    /// Returns one value for each row that `row` turns into, and none after a failure.
-    /// The values stay on the meter.
+    /// Returns one value per output row, or none on error. They are charged to `meter`.
     pub fn apply(&self, row: &[Value], meter: &mut Meter, report: Report) -> Result<Vec<Value>, OverBudget> {
         let body = |arguments: Arguments, _: &mut Context| if arguments.get(0).is_null() { Ok(Vec::new()) } else { (self.body)(arguments) };
         let values = Context::run(row, (&self.budget, &mut *meter), report, |context| {

@@ -1,4 +1,4 @@
-//! A part of an expression that has been typed and compiled.
+//! A type-checked, compiled subexpression.
 
 use std::sync::Arc;
 
@@ -15,9 +15,9 @@ pub(super) struct Node<'e> {
     pub(super) code: Code,
     /// The value, if it is the same for every row.
     pub(super) constant: Option<Value>,
-    /// The index of the column whose value it is, unchanged.
+    /// The column index, if this is a plain column reference.
     pub(super) column: Option<usize>,
-    /// What a constructor holds, before it is converted. The keys of a map come before its values.
+    /// A constructor's elements before conversion. For a map: all keys, then all values.
     pub(super) parts: Vec<Node<'e>>,
 }
 

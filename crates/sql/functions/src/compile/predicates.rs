@@ -23,9 +23,9 @@ struct Test {
     right: Code,
     /// The value of `right`, if it is the same for every row.
     constant: Option<Value>,
-    /// The type of time as which a string on either side is read.
+    /// The temporal type to which a string operand is parsed.
     time: Option<SqlType>,
-    /// The sides hold structs with other fields, whose values must not be compared by position.
+    /// The operands are structs with different fields, so they cannot be compared by position.
     has_other_fields: bool,
 }
 
@@ -165,7 +165,7 @@ fn milliseconds(value: &Value, time: &SqlType) -> Outcome<i64> {
     }
 }
 
-/// The first of the items is the value that is looked for.
+/// Compiles `IN`. The first item is the left operand.
 pub(super) fn membership<'e>(expr: &'e Expr, items: &[Node<'e>], guard: &dyn Fn(Node<'e>) -> Node<'e>) -> SqlResult<Node<'e>> {
     let Some((_, converted)) = unify(items, Mode::Explicit)? else { return Ok(Node::constant(expr, Some(SqlType::Boolean), false.into())) };
     let mut converted =
@@ -204,7 +204,7 @@ pub(super) fn like<'e>(expr: &'e Expr, value: Node, pattern: Node, escape: Optio
     }))
 }
 
-/// Differs: in ksqlDB the wildcards do not match the end of a line, so `'%error%'` misses a stack trace.
+/// Unlike in ksqlDB, wildcards match line breaks, so that `'%error%'` finds a stack trace.
 fn like_regex(pattern: &str, escape: Option<char>) -> Outcome<Regex> {
     let (mut characters, mut regex) = (pattern.chars(), String::from(r"(?s)\A"));
     let literal = |character: char| regex::escape(character.encode_utf8(&mut [0; 4]));

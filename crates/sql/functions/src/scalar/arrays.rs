@@ -90,7 +90,7 @@ fn sort(arguments: Arguments) -> Outcome {
     Ok(Value::array(items.into_iter().chain(nulls).cloned()))
 }
 
-/// It asks the row's budget before it allocates, because many queries may do so at once.
+/// Checks the row budget before allocating, because many queries may allocate at once.
 fn series(arguments: Arguments, _: &[Code], context: &mut Context) -> Outcome {
     let (start, end) = (i128::from(arguments.integer(0)?), i128::from(arguments.integer(1)?));
     let step = i128::from(arguments.integer_or(2, if end > start { 1 } else { -1 }));

@@ -11,7 +11,7 @@ use crate::limits::{ELEMENT_BYTES, MAX_VALUE_BYTES, check_bytes};
 const DIALECT: Dialect =
     Dialect { max_depth: 200, max_digits: usize::MAX, max_values: MAX_VALUE_BYTES / ELEMENT_BYTES, ..Dialect::STANDARD };
 
-/// Returns nothing for a text of white space alone.
+/// Returns `None` for blank input.
 pub(super) fn parse(text: &str) -> Outcome<Option<Json<'_>>> {
     let mut parser = Parser::new(text, DIALECT);
     let json = parser.peek().map(|_| parser.first()).transpose();
@@ -20,7 +20,7 @@ pub(super) fn parse(text: &str) -> Outcome<Option<Json<'_>>> {
 
 /// Prints without white space. `is_plain` says that a number must not have an exponent.
 pub(super) fn printed(mut json: Json<'_>, is_plain: bool) -> Outcome<String> {
-    // A short exponent stands for many digits, so the numbers are weighed as they grow.
+    // A short exponent can expand to many digits, so check the size along the way.
     let mut bytes = 0;
     let mut reprint = |json: &mut Json<'_>| {
         if let Json::Number(digits) = json {

@@ -140,7 +140,7 @@ fn position(arguments: Arguments) -> Outcome {
     Ok(Value::Integer(if from < 0 { all - index - length(part) as i64 + 2 } else { index } as i32))
 }
 
-/// Occurrences may overlap. The search is that of Knuth, Morris and Pratt, whose time stays linear then.
+/// Finds the nth, possibly overlapping, occurrence in linear time (Knuth-Morris-Pratt).
 fn nth_occurrence(text: &str, part: &str, mut occurrence: i64) -> Option<usize> {
     if occurrence == 1 || part.is_empty() {
         return text.find(part);
@@ -179,7 +179,7 @@ fn pad(arguments: Arguments, on_left: bool) -> Outcome {
     })
 }
 
-/// `part` turns the number of characters in the call, and that of all, into the range to mask.
+/// `part` maps the count argument and the string length to the range to mask.
 ///
 /// Differs: a character beyond U+FFFF is masked as one, where ksqlDB counts its halves.
 fn mask(arguments: Arguments, first_mask: usize, part: fn(usize, usize) -> (usize, usize)) -> Outcome {

@@ -1,4 +1,4 @@
-//! Takes a URI apart as `java.net.URI` does, which follows RFC 2396 and refuses what that does not allow.
+//! Parses URIs strictly by RFC 2396, as `java.net.URI` does.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

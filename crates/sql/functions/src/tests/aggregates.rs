@@ -10,7 +10,7 @@ fn aggregate(sql: &str) -> Aggregate {
     compiler(&Settings::default()).aggregate(&parse_expression(sql).unwrap()).unwrap()
 }
 
-/// Each number becomes a row whose column `I` it is.
+/// Aggregates one row per number, with the number in column `I`.
 fn fold(aggregate: &Aggregate, numbers: impl IntoIterator<Item = Option<i32>>) -> Value {
     let mut state = aggregate.init();
     numbers
@@ -73,7 +73,7 @@ proptest! {
             let before = shown(&aggregate, &state);
             aggregate.merge(&mut state, &later, &mut |failure| panic!("{failure}"));
             prop_assert_eq!(shown(&aggregate, &state), shown(&aggregate, &fold(&aggregate, [first.clone(), second.clone()].concat())), "{}", sql);
-            // The root of a rest of rounding is too large to compare.
+            // The square root magnifies rounding errors too much to compare.
             if aggregate.can_undo() && !sql.contains("SAMPLE") {
                 second.iter().for_each(|number| aggregate.undo(&mut state, &[(*number).into()], &mut Meter::default(), &mut |failure| panic!("{failure}")).unwrap());
                 prop_assert_eq!(shown(&aggregate, &state), before, "{}", sql);

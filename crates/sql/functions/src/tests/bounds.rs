@@ -39,7 +39,6 @@ fn the_deepest_expression_fits_the_stack_of_a_thread() {
     }
 }
 
-/// Returns awkward values for a parameter's type.
 fn awkward(type_name: &str) -> &'static [&'static str] {
     match type_name {
         "INT" => &["I", "0", "-1", "3", "2147483647", "-2147483648"],

@@ -39,8 +39,7 @@ fn run(sql: &str) -> String {
     run_with(sql, &[], &Settings::default())
 }
 
-/// Each line is an expression, ` ==> ` and what it gives. After `!` and `refused: ` stands a part
-/// of the message.
+/// Checks lines of `EXPRESSION ==> RESULT`. Text after `!` or `refused: ` is an error substring.
 #[track_caller]
 fn check(lines: &str) {
     let wrong = |line: &str| {

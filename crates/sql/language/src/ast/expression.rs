@@ -7,7 +7,6 @@ use crate::name::Name;
 use crate::types::SqlType;
 use crate::value::Value;
 
-/// A name with its place.
 #[derive(Clone, Debug, Eq)]
 pub struct Identifier {
     pub name: Name,
@@ -15,7 +14,7 @@ pub struct Identifier {
 }
 
 impl Identifier {
-    /// A name that stands in no text.
+    /// Creates an identifier without a source position.
     pub fn new(name: impl Into<Name>) -> Self {
         Self { name: name.into(), place: Place::default() }
     }
@@ -27,7 +26,7 @@ impl PartialEq for Identifier {
     }
 }
 
-/// An expression with its place. Its `Display` is the text that ksqlDB's messages show.
+/// An expression with its source span. `Display` matches ksqlDB's messages.
 #[derive(Clone, Debug, Eq)]
 pub struct Expr {
     pub kind: ExprKind,
@@ -63,7 +62,7 @@ pub enum ExprKind {
         negative: bool,
         value: Box<Expr>,
     },
-    /// The parser makes a call of `CONCAT` of `a || b`.
+    /// `a || b` is not among these: it is parsed as a `CONCAT` call.
     Arithmetic {
         operator: ArithmeticOperator,
         left: Box<Expr>,
@@ -186,7 +185,6 @@ pub enum TimeUnit {
 }
 
 impl TimeUnit {
-    /// The unit's length in milliseconds.
     pub fn millis(self) -> i64 {
         match self {
             Self::Milliseconds => 1,
@@ -276,17 +274,16 @@ impl Expr {
         ExprKind::Literal(value.into()).into()
     }
 
-    /// The expressions directly inside this one, in the order of the text.
+    /// The direct subexpressions, in source order.
     pub fn children(&self) -> Vec<&Expr> {
         children!(&self.kind, iter, as_ref)
     }
 
-    /// The expressions directly inside this one, in the order of the text.
     pub fn children_mut(&mut self) -> Vec<&mut Expr> {
         children!(&mut self.kind, iter_mut, as_mut)
     }
 
-    /// This expression and all inside it, each before its children, in the order of the text.
+    /// Iterates over the expression tree in pre-order.
     pub fn walk(&self) -> impl Iterator<Item = &Expr> {
         let mut pending = vec![self];
         std::iter::from_fn(move || {
@@ -296,8 +293,7 @@ impl Expr {
         })
     }
 
-    /// A copy in which `replace` has seen each node before its children. What it returns takes the
-    /// node's place and is not entered.
+    /// Returns a copy rewritten top-down. A node returned by `replace` is not descended into.
     pub fn rewrite(&self, replace: &mut dyn FnMut(&Expr) -> SqlResult<Option<Expr>>) -> SqlResult<Expr> {
         let mut copy = self.clone();
         let mut pending = vec![&mut copy];

@@ -1,4 +1,4 @@
-//! The syntax tree. Places play no part in the equality of nodes.
+//! The syntax tree. Node equality ignores source positions.
 
 mod expression;
 mod query;

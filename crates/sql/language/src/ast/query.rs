@@ -3,10 +3,10 @@
 use super::expression::{Expr, Identifier, TimeUnit};
 use crate::error::Place;
 
-/// The most hopping windows that one row may fall into.
+/// The maximum number of hopping windows that one row may fall into.
 pub const MAX_WINDOWS_PER_ROW: i64 = 100_000;
 
-/// A place that equals every other, so that a node can derive its equality.
+/// A span that equals every other, so that nodes can derive `PartialEq`.
 #[derive(Clone, Copy, Debug, Default, Eq)]
 pub struct At(pub Place);
 
@@ -23,9 +23,7 @@ pub struct Query {
     pub joins: Vec<Join>,
     pub window: Option<Window>,
     pub filter: Option<Expr>,
-    /// Empty without GROUP BY.
     pub group_by: Vec<Expr>,
-    /// Empty without PARTITION BY.
     pub partition_by: Vec<Expr>,
     pub having: Option<Expr>,
     /// `None` only in a pull query: the parser gives a persistent query without EMIT `Changes`.
@@ -35,7 +33,6 @@ pub struct Query {
 }
 
 impl Query {
-    /// Whether the query answers from what is there now, and ends.
     pub fn is_pull(&self) -> bool {
         self.emit.is_none()
     }
@@ -107,7 +104,7 @@ impl Interval {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Window {
-    /// The word between WINDOW and the kind, which means nothing.
+    /// The optional window name, which is ignored.
     pub name: Option<Identifier>,
     pub kind: WindowKind,
     pub retention: Option<Interval>,

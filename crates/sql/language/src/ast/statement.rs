@@ -156,8 +156,7 @@ pub enum Listing {
 pub struct CreateSource {
     pub kind: SourceKind,
     pub name: Identifier,
-    /// The parser has checked that no name occurs twice, that a stream has no PRIMARY KEY and a
-    /// table no KEY, and that headers are named once.
+    /// Checked by the parser: unique names and headers, and KEY or PRIMARY KEY to suit `kind`.
     pub elements: Vec<TableElement>,
     pub properties: Properties,
     pub or_replace: bool,
@@ -235,7 +234,6 @@ pub struct Properties(pub Vec<Property>);
 pub struct Property {
     /// In upper case, except in a connector's config.
     pub name: String,
-    /// A literal.
     pub value: Value,
     pub at: At,
 }
@@ -245,7 +243,7 @@ impl Properties {
         self.0.iter().find(|property| property.name == name)
     }
 
-    /// Adds a property, or gives the one of that name another value.
+    /// Adds or overwrites a property.
     pub fn set(&mut self, name: &str, value: impl Into<Value>) {
         let value = value.into();
         match self.0.iter_mut().find(|property| property.name == name) {

@@ -11,19 +11,17 @@ use crate::name::{Name, quoted};
 use crate::standard::parser::{State, unexpected};
 use crate::types::SqlType;
 
-/// The most levels of an expression or a type, so that a recursive pass over one needs little stack.
+/// The maximum depth of an expression or type, which bounds the stack use of recursive passes.
 ///
 /// `a + b + c` has three. A long chain of AND or of OR becomes a balanced tree, so it has few.
 pub const MAX_DEPTH: usize = 100;
 
-/// The most bytes of one statement.
 pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
 
-/// How often the parser may call itself for what makes a level, and again for parentheses, of which
-/// a formatted expression has a pair at each level.
+/// The recursion limit. Parentheses count separately: formatting adds a pair at each level.
 pub(crate) const MAX_NESTING: usize = MAX_DEPTH + 2;
 
-/// The most characters of the statement that an error repeats.
+/// The maximum number of statement characters quoted in an error.
 const MAX_SHOWN: usize = 1_000;
 
 /// The types that CREATE TYPE has named.
@@ -31,7 +29,6 @@ pub trait TypeRegistry {
     fn resolve(&self, name: &str) -> Option<SqlType>;
 }
 
-/// A registry without types.
 #[derive(Clone, Copy, Debug)]
 pub struct NoTypes;
 
@@ -44,7 +41,7 @@ impl TypeRegistry for NoTypes {
 /// Which statements a text may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grammar {
-    /// Those that a server takes.
+    /// The statements that a server accepts.
     Server,
     /// Also RUN SCRIPT and the assertions of a test file.
     Script,
@@ -54,21 +51,21 @@ pub(crate) struct Parser<'a> {
     pub(crate) text: &'a str,
     origin: Place,
     pub(crate) tokens: Vec<Token<'a>>,
-    /// Stands for everything after the last token.
+    /// The end-of-input token.
     end: Token<'a>,
     pub(crate) position: usize,
     nesting: usize,
     pub(crate) parentheses: usize,
-    /// The first fault that is not one of syntax. It waits, because a fault of syntax takes precedence.
+    /// The first semantic error. It is deferred, because syntax errors take precedence.
     refusal: Option<SqlError>,
     pub(crate) types: &'a dyn TypeRegistry,
-    /// The parts of all types so far, with named types written out.
+    /// The node count of all types so far, with custom types expanded.
     pub(super) type_parts: usize,
     /// The depths of the expressions that have no parent yet.
     pub(super) depths: Vec<usize>,
     /// For each name, the number of surrounding lambdas that have it as a parameter.
     pub(super) lambda_parameters: HashMap<Name, usize>,
-    /// The names before a dot, which FROM must bring.
+    /// The qualifiers of column references, which FROM must define.
     pub(super) qualifiers: Vec<Identifier>,
     /// Whether the text is an ad-hoc query, which has more names and types, and errors of one line.
     pub(crate) is_standard: bool,
@@ -122,7 +119,7 @@ impl<'a> Parser<'a> {
         self.position == self.tokens.len()
     }
 
-    /// The stretch from `start` through the last token taken.
+    /// The span from `start` through the last consumed token.
     pub(crate) fn since(&self, start: Place) -> Place {
         self.tokens[..self.position].last().map_or(start, |last| start.through(last.place))
     }
@@ -189,7 +186,7 @@ impl<'a> Parser<'a> {
         Ok(items)
     }
 
-    /// Whether `identifier` takes the token. An ad-hoc query calls it only where any word is a name.
+    /// Whether the token is an identifier. Ad-hoc queries call this only where any word is one.
     pub(crate) fn is_identifier(&self, distance: usize) -> bool {
         let token = self.ahead(distance);
         match token.kind {
@@ -233,7 +230,7 @@ impl<'a> Parser<'a> {
         Ok(self.advance().unquoted())
     }
 
-    /// Notes that the parser goes one level down. It must call `leave` when it is back.
+    /// Increases the nesting depth. Must be paired with `leave`.
     pub(crate) fn enter(&mut self) -> SqlResult<()> {
         self.nesting += 1;
         if self.nesting > MAX_NESTING { Err(too_deep(self.peek().place)) } else { Ok(()) }
@@ -243,7 +240,7 @@ impl<'a> Parser<'a> {
         self.nesting -= 1;
     }
 
-    /// Notes a fault that is not one of syntax, and lets the parser go on.
+    /// Records a semantic error and continues parsing.
     pub(crate) fn refuse(&mut self, place: Place, message: impl Display) {
         let worded = || match self.is_standard {
             true => message.to_string().replace(char::is_control, " "),
@@ -260,7 +257,7 @@ impl<'a> Parser<'a> {
         if self.is_at_end() { Ok(()) } else { Err(self.expected("nothing more")) }
     }
 
-    /// The result, if the whole text was read and has no fault.
+    /// Returns `result` if all input was consumed without an error.
     pub(crate) fn finish<T>(self, result: T) -> SqlResult<T> {
         self.expect_end()?;
         self.refusal.map_or(Ok(result), Err)
@@ -284,7 +281,7 @@ impl<'a> Parser<'a> {
         self.syntax_error(format!("{}: expected {what}.", self.near()))
     }
 
-    /// As `expected`, where a name would have done.
+    /// Like `expected`, where an identifier would have been valid.
     pub(super) fn expected_name(&self, what: &str) -> SqlError {
         let Token { kind, text, .. } = *self.peek();
         if kind != TokenKind::Word || self.shown_token() == MASK {
@@ -295,7 +292,7 @@ impl<'a> Parser<'a> {
         self.syntax_error(format!("{}: expected {what}.\n{reserved}. {cure}", self.near()))
     }
 
-    /// A fault of syntax at the next token, in ksqlDB's three lines.
+    /// A syntax error at the next token, in ksqlDB's three-line format.
     pub(super) fn syntax_error(&self, detail: impl Display) -> SqlError {
         let Token { kind, text, place } = *self.peek();
         let detail = match kind {

@@ -1,5 +1,4 @@
-//! Expressions. The functions are small because a debug build gives every local its own stack, and
-//! these call each other deeply.
+//! Expression parsing. Functions are kept small to limit stack use in debug builds.
 
 use std::collections::HashSet;
 
@@ -12,7 +11,7 @@ use crate::name::Name;
 
 type Parsed = SqlResult<Box<Expr>>;
 
-/// The longest chain of AND or of OR that keeps ksqlDB's shape, which leans left.
+/// The longest AND or OR chain that stays a left-deep tree, as in ksqlDB.
 const MAX_UNBALANCED: usize = 32;
 
 pub(super) fn expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
@@ -194,7 +193,7 @@ fn binding(token: &Token<'_>) -> u8 {
 }
 
 fn value(parser: &mut Parser<'_>) -> Parsed {
-    // Operands that wait for their right side, with operators that bind ever more tightly.
+    // A stack of left operands and their operators, in increasing precedence.
     let mut waiting: Vec<(Box<Expr>, Token<'_>)> = Vec::new();
     loop {
         let mut operand = signed(parser)?;

@@ -20,8 +20,7 @@ use crate::types::SqlType;
 
 pub(crate) const BEGINNING: Place = Place { start: 0, end: 0, line: 1, column: 1 };
 
-/// One statement of any kind, also of those that only a shell or a test file may hold. The
-/// semicolon is optional.
+/// Parses one statement, including shell-only and test-only ones. The semicolon is optional.
 pub fn parse_statement(text: &str, types: &dyn TypeRegistry) -> SqlResult<Statement> {
     parse_at(text, BEGINNING, types, Grammar::Script)
 }

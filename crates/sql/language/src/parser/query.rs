@@ -6,7 +6,7 @@ use super::sql_type::integer;
 use crate::ast::{At, Emit, Expr, Interval, Join, JoinKind, Query, Relation, SelectItem, Window, WindowKind, Within};
 use crate::error::SqlResult;
 
-/// The most sources that one query may join. Later passes recurse once for each.
+/// Limited because later passes recurse once per join.
 const MAX_JOINS: usize = 64;
 
 pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<Box<Query>> {

@@ -9,8 +9,7 @@ use crate::standard::parser::named_type;
 use crate::types::{Field, MAX_PRECISION, SqlType};
 use crate::value::Value;
 
-/// The most parts of all types of a statement. Named types that use each other can double it with
-/// each statement.
+/// The limit on a statement's type nodes. Nested custom types can grow exponentially.
 const MAX_TYPE_PARTS: usize = 100_000;
 
 /// A type, and its depth.
@@ -114,7 +113,7 @@ fn simple_type(parser: &mut Parser<'_>, start: Place) -> SqlResult<SqlType> {
     Ok(or_refuse(parser, start, known.ok_or_else(|| SqlError::new(format!("Cannot resolve unknown type: {name}")))))
 }
 
-/// The type, or after a refusal any type, so that the parser can go on.
+/// Returns the type, or records the error and returns a placeholder.
 fn or_refuse(parser: &mut Parser<'_>, start: Place, sql_type: SqlResult<SqlType>) -> SqlType {
     sql_type.unwrap_or_else(|error| {
         parser.refuse(parser.since(start), error);
@@ -168,7 +167,6 @@ pub(crate) fn integer(parser: &mut Parser<'_>, purpose: &str) -> SqlResult<i64> 
     }))
 }
 
-/// The literal that comes next, if one does.
 pub(crate) fn optional_literal(parser: &mut Parser<'_>) -> SqlResult<Option<Value>> {
     if is_at_number(parser) {
         return number(parser).map(Some);

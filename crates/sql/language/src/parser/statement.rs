@@ -83,7 +83,7 @@ fn statement(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> 
     })
 }
 
-/// The number of edits that turn `known` into `typed`.
+/// The edit distance between `known` and `typed`.
 pub(crate) fn distance(known: &str, typed: &str) -> usize {
     let mut row: Vec<usize> = (0..=known.len()).collect();
     for letter in typed.bytes().take(32) {

@@ -28,7 +28,7 @@ pub struct CommonTable {
 #[derive(Clone, Debug)]
 pub enum Body {
     Select(Box<Select>),
-    /// There is a row, and every row has a value.
+    /// At least one row, each with at least one value.
     Values(Vec<Vec<Expr>>),
     /// A query in parentheses.
     Nested(Box<Query>),
@@ -162,11 +162,11 @@ pub enum JoinCondition {
 pub struct OrderItem {
     pub expression: Expr,
     pub is_descending: bool,
-    /// `None` unless the text says where they go.
+    /// `None` without NULLS FIRST or NULLS LAST.
     pub nulls_first: Option<bool>,
 }
 
-/// The place covers the whole expression.
+/// An expression and its full source span.
 #[derive(Clone, Debug)]
 pub struct Expr {
     pub kind: ExprKind,

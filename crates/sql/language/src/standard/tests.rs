@@ -13,10 +13,10 @@ fn refusal(text: &str) -> SqlError {
     parse_query(text, &NoTypes).map(drop).expect_err(text)
 }
 
-/// Returns the tree without its places.
+/// Returns the syntax tree without spans.
 fn shape(text: &str) -> String {
     let tree = format!("{:?}", parsed(text));
-    let mut parts = tree.split("Place {");
+    let mut parts = tree.split("Span {");
     parts.next().into_iter().chain(parts.map(|part| part.split_once('}').unwrap().1)).collect()
 }
 

@@ -12,14 +12,14 @@ use crate::encoding::key_of;
 use crate::function::{Failure, Outcome};
 use crate::types::Type;
 
-/// The most that one aggregate holds for one group or frame.
+/// The memory limit per aggregate and group or frame.
 const MAX_STATE_BYTES: usize = 256 << 20;
 
 pub(crate) trait Accumulator: Send {
     /// Takes the arguments for one row, also if they are NULL.
     fn add(&mut self, arguments: &[Value]) -> Outcome<()>;
 
-    /// Takes out the oldest row. Only what `Aggregate::start_sliding` returns can do that.
+    /// Removes the oldest row. Supported only after `Aggregate::start_sliding`.
     fn remove_oldest(&mut self) -> Outcome<()> {
         Err(Failure::Fatal("This aggregate cannot take a row out of its frame. Start the frame at UNBOUNDED PRECEDING.".to_owned()))
     }
@@ -43,7 +43,7 @@ pub(crate) struct Aggregate {
     /// Whether the caller must add each distinct value only once.
     pub(crate) is_distinct: bool,
     start: Start,
-    /// Without it, the result of each frame is computed from all its rows.
+    /// An incremental accumulator for sliding frames. Without one, each frame is recomputed.
     start_sliding: Option<Start>,
 }
 
@@ -61,7 +61,7 @@ impl Aggregate {
         Aggregate { follows_order, ..self }
     }
 
-    /// Returns an aggregate that takes one more argument, and gives this one the rows in its order.
+    /// Wraps this aggregate so that rows are first sorted by an extra argument.
     pub(super) fn sorted(self, is_descending: bool) -> Aggregate {
         let start = self.start;
         Aggregate::new(self.ty, move || Replay::new(&start, Some(is_descending))).following_order(true)
@@ -110,14 +110,14 @@ pub(super) fn check_size(bytes: usize) -> Outcome<()> {
     )))
 }
 
-/// Keeps the rows, and gives them to another accumulator when the result is wanted.
+/// Buffers rows, and replays them into another accumulator on demand.
 struct Replay {
     start: Start,
     /// If this is set, the last argument orders the rows, in descending order if it is true.
     sorting: Option<bool>,
     rows: VecDeque<Box<[Value]>>,
     row_bytes: usize,
-    /// It has had the first `replayed` rows.
+    /// Has consumed the first `replayed` rows.
     inner: Box<dyn Accumulator>,
     replayed: usize,
 }
@@ -140,7 +140,7 @@ impl Replay {
 
     /// The sort is stable, so equal rows stay in the order of their arrival.
     fn sort(&mut self, is_descending: bool) {
-        // No key starts with another, so inverted bytes have the reverse order.
+        // Keys are prefix-free, so inverting their bytes reverses the order.
         let mask = if is_descending { u8::MAX } else { 0 };
         self.rows.make_contiguous().sort_by_cached_key(|row| {
             let mut key = row.last().map(key_of).unwrap_or_default();

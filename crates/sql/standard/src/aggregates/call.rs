@@ -1,4 +1,4 @@
-//! The arguments of a call while they are checked.
+//! Validates the arguments of an aggregate call.
 
 use ottla_sql_functions::Settings;
 use ottla_sql_language::{SqlError, SqlResult, Value};
@@ -8,9 +8,9 @@ use crate::types::Type;
 
 pub(super) struct Call<'a> {
     pub(super) name: &'static str,
-    /// How the function is called, from the bracket on.
+    /// The parameter list for usage messages.
     pub(super) usage: &'static str,
-    /// What is left here in the end is computed for each row.
+    /// The per-row arguments, once constants have been captured.
     pub(super) arguments: Vec<Expr>,
     pub(super) within_group: Option<(Expr, bool)>,
     /// The texts of the constants that the result depends on.
@@ -33,7 +33,7 @@ impl Call<'_> {
         Err(SqlError::new(format!("{} takes {wanted}, not {ty}. Convert the value with CAST.", self.name)))
     }
 
-    /// Takes away the last argument if it is a constant that `read` accepts, and not the only one.
+    /// Pops the last argument if it is a constant that `read` accepts, and not the only one.
     pub(super) fn capture<T>(&mut self, read: impl FnOnce(&Value) -> Option<T>) -> Option<T> {
         let [_, .., last] = &self.arguments[..] else { return None };
         let value = last.as_constant()?;
@@ -43,7 +43,7 @@ impl Call<'_> {
         Some(captured)
     }
 
-    /// Takes away a last argument that says how many values to keep.
+    /// Pops a trailing count argument.
     pub(super) fn capture_count(&mut self) -> SqlResult<Option<usize>> {
         match self.capture(Value::as_i64) {
             Some(..1) => Err(self.misuse("needs a count of 1 or greater")),

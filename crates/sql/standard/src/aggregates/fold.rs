@@ -1,4 +1,4 @@
-//! Aggregates whose state for some rows can be merged with that for the rows after them.
+//! Aggregates with mergeable states.
 
 use ottla_sql_language::Value;
 
@@ -22,7 +22,7 @@ pub(super) trait Fold: Copy + Send + Sync + 'static {
         Value::Null
     }
 
-    /// Returns the memory that a state holds outside itself, in constant time.
+    /// Returns a state's heap size, in constant time.
     fn held_bytes(_: &Self::State) -> usize {
         0
     }
@@ -69,8 +69,7 @@ impl<F: Fold> Accumulator for Running<F> {
     }
 }
 
-/// A queue made of two stacks. Nothing is ever subtracted, so a row that has left leaves no trace,
-/// even if it was NaN or huge.
+/// A two-stack sliding window. It never subtracts, so evicted NaNs or huge values leave no error.
 struct Sliding<F: Fold> {
     fold: F,
     /// The oldest row is on top. Each state is that of its row and all rows below it.

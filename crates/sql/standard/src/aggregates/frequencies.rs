@@ -29,7 +29,7 @@ pub(super) fn mode(call: &mut Call) -> SqlResult<Aggregate> {
 #[derive(Default)]
 struct Counts {
     by_key: IndexMap<Box<[u8]>, (Value, i64)>,
-    /// It is kept so that a known value costs no allocation.
+    /// A reused buffer, so that a known value needs no allocation.
     key: Vec<u8>,
     held_bytes: usize,
 }
@@ -37,7 +37,7 @@ struct Counts {
 impl Counts {
     /// Returns how often the value has occurred now. NULL is not counted.
     fn add(&mut self, value: &Value) -> Outcome<i64> {
-        /// The pointer to an entry's key, its count, its hash, and its place in the index.
+        /// The per-entry overhead: key pointer, count, hash and index slot.
         const ENTRY_BYTES: usize = 48;
         if value.is_null() {
             return Ok(0);

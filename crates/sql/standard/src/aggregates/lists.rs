@@ -112,7 +112,7 @@ impl Accumulator for List {
 }
 
 struct Text {
-    /// It serves unless each row brings its own.
+    /// The separator, unless each row supplies its own.
     separator: Arc<str>,
     text: Option<String>,
 }

@@ -1,7 +1,7 @@
 //! The aggregate functions, with PostgreSQL's results. ksqlDB's are among them.
 //!
-//! None uses the code of the stream plan, whose states are values that are copied for each row, and
-//! whose sums wrap around. The caller sees to `DISTINCT`, `FILTER` and `ORDER BY`.
+//! The streaming aggregates are not reused: they copy their state per row, and their sums wrap
+//! around. The caller handles `DISTINCT`, `FILTER` and `ORDER BY`.
 
 mod accumulator;
 mod call;
@@ -33,7 +33,7 @@ use self::moments::{Statistic, statistic};
 use self::quantiles::Method::{Continuous, Discrete};
 use crate::expression::Expr;
 
-/// The names of a function, how it is called, and what checks a call.
+/// A function's names, its usage text, and its resolver.
 type Definition = (&'static [&'static str], &'static str, fn(&mut Call) -> SqlResult<Aggregate>);
 
 const PERCENTILE: &str = "(fraction) WITHIN GROUP (ORDER BY value)";

@@ -15,7 +15,7 @@ use crate::encoding::{from_key, from_ordinal, has_ordinals, key_of, ordinal_of};
 use crate::function::Outcome;
 use crate::types::Type;
 
-/// A fraction is a number of parts of `WHOLE`. As a double, 0.07 of 100 rows would be more than 7.
+/// Fractions are fixed-point, in units of 1/`WHOLE`: as a double, 0.07 * 100 exceeds 7.
 const FRACTION_PLACES: u32 = 18;
 const WHOLE: i64 = 10_i64.pow(FRACTION_PLACES);
 
@@ -163,7 +163,7 @@ impl<T: Sample> Samples<T> {
         self.ranked.get(rank).map(|sample| sample.value(&self.quantiles.input)).into()
     }
 
-    /// There is at least one sample.
+    /// Requires at least one sample.
     fn quantile(&mut self, fraction: Option<i64>) -> Outcome {
         let Some(fraction) = fraction else { return Ok(Value::Null) };
         let (fraction, count, whole) = (fraction as u128, self.ranked.len() as u128, WHOLE as u128);
@@ -219,7 +219,7 @@ impl<T: Sample> Accumulator for Samples<T> {
     }
 }
 
-/// Returns the value that lies `parts` of `WHOLE` along the way between two others.
+/// Interpolates linearly at the fraction `parts / WHOLE`.
 fn interpolate(from: &Value, to: &Value, parts: i64) -> Outcome {
     let weighted = |from: i128, to: i128| from * i128::from(WHOLE - parts) + to * i128::from(parts);
     // The result lies between two numbers of 64 bits, so it has no more.

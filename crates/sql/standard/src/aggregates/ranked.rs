@@ -1,17 +1,16 @@
-//! A collection whose items can be found by their rank while it changes.
+//! A mutable collection with lookup by rank.
 
-/// A chunk is split when it has more items than this, and than `ITEMS_PER_CHUNK_COUNT` for each chunk.
+/// A chunk is split above max(this, `ITEMS_PER_CHUNK_COUNT` * number of chunks) items.
 const MIN_CHUNK_ITEMS: usize = 64;
 
-/// Moving an item costs much less than passing a chunk, so chunks are longer than they are many.
+/// The ratio of chunk length to chunk count: moving an item is cheaper than skipping a chunk.
 const ITEMS_PER_CHUNK_COUNT: usize = 8;
 
-/// Until the first look at it, the items are only gathered. From then on they are in sorted chunks,
-/// and a change or a look costs about the root of their number.
+/// Unsorted until the first lookup, then kept in sorted chunks with O(sqrt n) operations.
 pub(super) struct Ranked<T> {
     /// No chunk is empty, and no item is above one in a later chunk.
     chunks: Vec<Vec<T>>,
-    /// It is empty unless `chunks` is.
+    /// Non-empty only while `chunks` is empty.
     unsorted: Vec<T>,
     len: usize,
 }
@@ -58,7 +57,7 @@ impl<T: Ord> Ranked<T> {
         None
     }
 
-    /// The items become one chunk, which is split only if it changes. Most are looked at just once.
+    /// Sorts into one chunk, which is split only on a change: most are queried just once.
     fn sort(&mut self) {
         if !self.unsorted.is_empty() {
             self.unsorted.sort_unstable();

@@ -48,7 +48,7 @@ fn addend_type(call: &Call) -> SqlResult<Type> {
 }
 
 fn sum_type(addend: &Type) -> Type {
-    /// A count of rows has no more digits than these.
+    /// The maximum number of digits in a row count.
     const COUNT_DIGITS: u32 = 19;
     match *addend {
         Type::Integer => Type::BigInt,
@@ -60,11 +60,11 @@ fn sum_type(addend: &Type) -> Type {
     }
 }
 
-/// An `i128` holds the sum of more values of 64 bits than can ever be read.
+/// A running sum. The `i128` cannot overflow on any feasible number of 64-bit values.
 #[derive(Clone)]
 enum Total {
     Integer(i128),
-    /// Infinities and NaN are summed apart, so that an overflow can be told from them.
+    /// Infinities and NaN are summed separately, to distinguish them from overflow.
     Double {
         of_finite: f64,
         of_others: f64,
@@ -172,7 +172,7 @@ impl Fold for SumList {
 
 #[derive(Clone, Copy)]
 struct Average {
-    /// The fewest places of a DECIMAL.
+    /// The minimum scale of a DECIMAL result.
     scale: u32,
 }
 

@@ -28,10 +28,10 @@ pub(super) fn top(call: &mut Call, skips_repeats: bool) -> SqlResult<Aggregate> 
 struct Top {
     k: usize,
     skips_repeats: bool,
-    /// The best item is the last. The number of the row makes the earlier of equal values the better.
+    /// In ascending order. The row number breaks ties in favor of the earlier row.
     items: BTreeMap<(Vec<u8>, Reverse<u64>), Value>,
     rows: u64,
-    /// It is kept so that a value that is too small costs no allocation.
+    /// A reused buffer, so that a rejected value needs no allocation.
     key: Vec<u8>,
     held_bytes: usize,
 }

@@ -1,5 +1,4 @@
-//! Calls by name. A call of an aggregate, a window function or a table function becomes a column, which
-//! its SELECT adds to the rows when its turn comes.
+//! Binds function calls. Aggregate, window and table function calls become columns of their SELECT.
 
 use ottla_sql_language::standard::{Call, OrderItem};
 use ottla_sql_language::{Name, Place, SqlResult, Value};
@@ -82,8 +81,7 @@ impl Binder<'_> {
         Ok(self.column(id))
     }
 
-    /// A rounded decimal is printed with its new places. Only what the stream plan can compute too
-    /// keeps the zeros that it has there.
+    /// A rounded decimal gets the new scale, unless a streaming query could compute the same call.
     fn type_of_rounding(&self, name: &str, arguments: &[Expr]) -> Option<Type> {
         let ("ROUND" | "TRUNC" | "TRUNCATE", [number, places]) = (name, arguments) else { return None };
         let is_padded = !matches!(number.ty, Type::Decimal { .. }) || self.is_as_in_streams(number);
@@ -109,7 +107,7 @@ impl Binder<'_> {
         if within.len() > 1 {
             return refuse(place, "WITHIN GROUP takes one expression.");
         }
-        // These values are ordered and told apart by another value.
+        // These types are sorted and deduplicated by a derived key.
         match (name, &mut arguments[..]) {
             ("MIN" | "MAX", [value]) if sort_key(value.clone()) != *value => {
                 name = if name == "MIN" { "MIN_BY" } else { "MAX_BY" };
@@ -175,7 +173,7 @@ impl Binder<'_> {
         Ok(calls)
     }
 
-    /// Several table functions give their values side by side, and the shorter ones end in NULL.
+    /// Zips the outputs of several table functions, padding the shorter ones with NULL.
     pub(super) fn add_table_functions(&mut self, rows: &mut Rows, tables: Vec<(ColumnId, Expr)>) -> SqlResult<()> {
         if tables.is_empty() {
             return Ok(());

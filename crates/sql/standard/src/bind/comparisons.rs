@@ -1,4 +1,4 @@
-//! Comparisons of rows, and of the times that records have as milliseconds.
+//! Binds row comparisons, and comparisons with ROWTIME or window bounds.
 
 use ottla_sql_functions::parse_partial_timestamp;
 use ottla_sql_language::ast::ComparisonOperator;
@@ -55,7 +55,7 @@ impl Binder<'_> {
         Ok(Expr::test(Kind::Or, ways))
     }
 
-    /// Converts what a record's time is compared with. That time stays a column, so it can limit the fetch.
+    /// Converts the operand compared with ROWTIME, which stays a bare column for pushdown.
     fn as_millis(&self, value: Expr) -> SqlResult<Expr> {
         if let Some(Ok(ms)) = value.as_constant().and_then(Value::as_str).map(parse_partial_timestamp) {
             return Ok(Expr::constant(ms, Type::BigInt));
@@ -73,7 +73,7 @@ impl Binder<'_> {
         }))
     }
 
-    /// Converts a record's time where a TIMESTAMP is wanted. Another number could be in any unit.
+    /// Casts ROWTIME or a window bound to TIMESTAMP. Other numbers have no known unit.
     pub(super) fn as_timestamp(&self, text: &syntax::Expr, value: Expr) -> SqlResult<Expr> {
         if is_record_time(text, &value) { call("FROM_UNIXTIME", vec![value], &self.context) } else { Ok(value) }
     }

@@ -1,4 +1,4 @@
-//! Expressions, by their kinds.
+//! Binds expressions.
 
 use ottla_sql_functions::bytes_of;
 use ottla_sql_language::ast::{ComparisonOperator, LogicalOperator};
@@ -11,11 +11,10 @@ use crate::operators::{self, coerce, unify};
 use crate::plan::Usage;
 use crate::types::Type;
 
-/// The most parts and levels of an expression. An alias or a BETWEEN repeats parts, so a short text
-/// could stand for any number.
+/// Limits on expression size and depth. Aliases and BETWEEN can expand a short text without bound.
 const MAX_PARTS: usize = 1_000_000;
 const MAX_LEVELS: usize = 1_000;
-/// A call on constants is computed at once, where nothing else limits its memory or cancels it.
+/// The memory limit for constant folding, which nothing else limits or cancels.
 const MAX_CONSTANT_BYTES: usize = 128 << 20;
 
 impl Binder<'_> {

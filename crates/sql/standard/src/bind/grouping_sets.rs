@@ -15,7 +15,7 @@ use crate::types::Type;
 /// The result of `GROUPING` is an INT with a bit for each argument.
 const MAX_ARGUMENTS: usize = 31;
 
-/// The columns that tell the repetitions of a row apart.
+/// The columns that distinguish a row's copies for each grouping set.
 pub(super) struct Repetition {
     /// For each key, the column that is NULL in the sets without that key.
     pub(super) keys: Vec<ColumnId>,
@@ -70,8 +70,8 @@ impl Binder<'_> {
         let groupings: Vec<ColumnId> = calls.groupings.iter().map(|call| call.id).collect();
         let table = Plan::leaf(Op::Values { columns: [&[set, is_total][..], &has_keys, &groupings].concat(), rows: table });
 
-        // The set without keys has its group even if there is no row. The outer join makes one up,
-        // which no aggregate may see.
+        // The empty set yields a group even without rows. An outer join adds a placeholder row,
+        // which aggregates must ignore.
         let values = self.columns_for(rows, keys.to_vec());
         let is_real = self.column_for(rows, literal(true.into()));
         let join = Op::Join { kind: JoinKind::Left, conditions: Vec::new() };

@@ -1,4 +1,4 @@
-//! What stands after SELECT, and the names that it gets.
+//! Binds the select list, and names its columns.
 
 use ottla_sql_language::aliases::{Aliases, joined};
 use ottla_sql_language::ast::Identifier;
@@ -13,7 +13,7 @@ use crate::operators::field;
 use crate::tables::Role;
 use crate::types::Type;
 
-/// The most columns of a result. SQLite has 2,000, and the order of the rows needs some.
+/// SQLite allows 2,000 columns, and some are needed for sort keys.
 const MAX_COLUMNS: usize = 1_900;
 
 pub(super) struct Item {

@@ -99,7 +99,7 @@ impl Binder<'_> {
         Ok(source)
     }
 
-    /// Returns the column of one side that USING names, which that name alone then no longer reaches.
+    /// Returns one side's USING column, and hides it from unqualified references.
     fn merge(&self, side: &mut Source, name: &Identifier) -> SqlResult<Expr> {
         let Some((id, own)) = unqualified(&side.columns, name)?.map(|column| (column.id, column.name.clone())) else {
             self.lacks_name.set(true);
@@ -109,7 +109,7 @@ impl Binder<'_> {
         Ok(self.column(id))
     }
 
-    /// Where no column holds the key of a join that ksqlDB can run, its `*` begins with that key.
+    /// Adds ksqlDB's synthetic join key, which `*` lists first if no column holds the key.
     fn synthetic_key(&mut self, join: &Join, columns: &[Visible], rows: &mut Rows) -> Option<Visible> {
         let JoinCondition::On(syntax::Expr { kind: ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right }, .. }) =
             &join.condition
@@ -161,7 +161,7 @@ fn shared_names(condition: &JoinCondition, left: &Source, right: &Source, place:
     }
 }
 
-/// As in ksqlDB, a RIGHT JOIN measures from the right row.
+/// Builds the time bounds of WITHIN. As in ksqlDB, a RIGHT JOIN measures from the right row.
 fn near_in_time(within: Within, kind: JoinKind, left: &Rows, right: &Rows) -> SqlResult<[Expr; 2]> {
     let (Some(left), Some(right)) = (left.time.clone(), right.time.clone()) else {
         return refuse(Place::default(), "WITHIN needs a stream on both sides. Compare their times after ON instead.");

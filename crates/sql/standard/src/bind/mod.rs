@@ -37,7 +37,7 @@ use crate::refusal::Refusal;
 use crate::tables::Table;
 use crate::types::Type;
 
-/// The most tables that a query may read, counting each mention. Plans are walked by recursion.
+/// The maximum number of table references. It bounds the recursion over plans.
 const MAX_RELATIONS: usize = 500;
 
 pub(crate) struct Bound {
@@ -55,9 +55,9 @@ struct Relation {
 #[derive(Clone)]
 struct Output {
     id: ColumnId,
-    /// What a query around this one calls the column.
+    /// The name that an enclosing query uses.
     name: Name,
-    /// What the result calls it, as ksqlDB would.
+    /// The name in the result header, as in ksqlDB.
     heading: Name,
 }
 
@@ -68,20 +68,20 @@ struct Binder<'a> {
     types: Vec<Type>,
     subqueries: Vec<Subquery>,
     shared: Vec<Plan>,
-    /// The names that `WITH` has given, the innermost last.
+    /// The CTEs in scope, innermost last.
     common: Vec<CommonTable>,
     /// The SELECT that is being bound.
     level: Level,
-    /// Those around it, the innermost last.
+    /// The enclosing SELECTs, innermost last.
     outer: Vec<Level>,
     /// How many tables, and how many parts of expressions, have been bound.
     relations: usize,
     parts: usize,
     /// The size of the constants that have been computed.
     constant_bytes: usize,
-    /// The columns of tables, and their aggregates. The stream plan has these too.
+    /// The columns that a streaming query also has: those of tables, and their aggregates.
     stream_columns: Columns,
-    /// Set with the refusal of an unknown column or field.
+    /// Set when binding fails on an unknown column or field.
     lacks_name: Cell<bool>,
     has_star: bool,
 }
@@ -126,7 +126,7 @@ fn refuse<T>(place: Place, message: impl Into<String>) -> SqlResult<T> {
     Err(SqlError::new(message).at(place))
 }
 
-/// Points the error of a step at `place`, unless it has a place.
+/// Attaches `place` to an error that has no span yet.
 fn at<T>(place: Place, result: SqlResult<T>) -> SqlResult<T> {
     result.map_err(|error| error.at(place))
 }

@@ -1,4 +1,4 @@
-//! Calls with OVER.
+//! Binds window function calls (OVER).
 
 use bigdecimal::ToPrimitive;
 use ottla_sql_language::standard::{self as syntax, Call, Frame, FrameBound, FrameUnit, Over};
@@ -44,7 +44,7 @@ impl Binder<'_> {
         Ok(self.column(id))
     }
 
-    /// The offsets of RANGE are in the unit in which SQLite holds the key, which this may convert.
+    /// Binds a window frame. RANGE offsets use the SQLite unit of the (converted) sort key.
     fn frame(&mut self, frame: &Frame, over: &Over, order: &mut [Sorting], place: Place) -> SqlResult<WindowFrame> {
         let rank = |bound: &FrameBound<syntax::Expr>| match bound {
             FrameBound::UnboundedPreceding => 0,
@@ -112,7 +112,7 @@ impl Binder<'_> {
     }
 }
 
-/// Where the result depends on the order among equal rows, that is the order in which they come.
+/// Breaks ties by arrival order where the result depends on it.
 fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
     let counts_rows = call.frame.as_ref().is_some_and(|frame| frame.unit == FrameUnit::Rows);
     let follows_order = match &call.function {
@@ -156,7 +156,7 @@ fn distance(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
     })
 }
 
-/// Returns a decimal as the count of its last place, because SQLite cannot subtract decimals.
+/// Converts a decimal to its unscaled integer, because SQLite cannot subtract decimals.
 fn in_units(decimal: Expr, scale: u32) -> Expr {
     Expr::strict(&format!("UNITS {scale}"), Type::BigInt, vec![decimal], move |values| {
         let Value::Decimal(number) = &values[0] else { return Ok(Value::Null) };

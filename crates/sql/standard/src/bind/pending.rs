@@ -1,4 +1,4 @@
-//! The calls that wait for their SELECT to compute them, and the rules that their kinds share.
+//! Aggregate, window and table function calls that are bound but not yet added to the plan.
 
 use ottla_sql_language::standard::{Call, OrderItem};
 use ottla_sql_language::{Place, SqlResult, Value};
@@ -30,7 +30,6 @@ pub(super) struct PendingAggregate {
     pub(super) order: Vec<Sorting>,
 }
 
-/// A call of `GROUPING`.
 pub(super) struct PendingGrouping {
     pub(super) id: ColumnId,
     pub(super) arguments: Vec<Expr>,

@@ -1,4 +1,4 @@
-//! The tables after FROM. Each adds its columns to the level.
+//! Binds the FROM clause.
 
 use ottla_sql_language::ast::{Identifier, SourceKind};
 use ottla_sql_language::standard::{self as syntax, Alias};
@@ -14,7 +14,7 @@ use crate::plan::{Op, Plan, Read, SortKey};
 use crate::tables::{Role, Scan};
 use crate::types::Type;
 
-/// Rows, and the names that reach their columns.
+/// A plan with the column names that it brings into scope.
 pub(super) struct Source {
     pub(super) rows: Rows,
     pub(super) columns: Vec<Visible>,
@@ -123,7 +123,7 @@ impl Binder<'_> {
 pub(super) fn derived(Relation { rows, outputs }: Relation) -> Source {
     let names: Vec<Name> = outputs.iter().map(|output| output.name.clone()).collect();
     let mut columns: Vec<Visible> = outputs.iter().map(|output| Visible::new(None, output.name.clone(), output.id, Role::Value)).collect();
-    // The columns of a join that share a name are also known by the headings that the join would print.
+    // Ambiguous join columns can also be referenced by their result headings.
     let headings = headings::distinct(outputs.iter().map(|output| output.heading.clone()).collect());
     for (output, heading) in outputs.iter().zip(headings).filter(|(_, heading)| !names.contains(heading)) {
         columns.push(Visible::new(None, heading, output.id, Role::Pseudo));

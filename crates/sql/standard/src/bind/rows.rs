@@ -13,10 +13,10 @@ use crate::types::Type;
 #[derive(Default)]
 pub(super) struct Rows {
     pub(super) plan: Plan,
-    /// The order in which the rows come, and which breaks the ties of a later ORDER BY. It begins as
-    /// that of the records, so a result does not depend on how SQLite has computed it.
+    /// The current row order, which breaks ties in a later ORDER BY. It starts as record order, so
+    /// that results are deterministic.
     pub(super) order: Vec<SortKey>,
-    /// The time by which WINDOW and WITHIN place a row. Only streams and their joins have one.
+    /// The event time for WINDOW and WITHIN. Only streams and their joins have one.
     pub(super) time: Option<Expr>,
 }
 
@@ -60,7 +60,7 @@ impl Binder<'_> {
         self.columns_for(rows, vec![value])[0]
     }
 
-    /// Returns the columns by which the values of `columns` are told apart.
+    /// Returns the equality keys for `columns`.
     pub(super) fn keys_of(&mut self, rows: &mut Rows, columns: &[ColumnId]) -> Vec<ColumnId> {
         let keys = columns.iter().map(|id| sort_key(self.column(*id))).collect();
         self.columns_for(rows, keys)
@@ -77,11 +77,11 @@ impl Binder<'_> {
         Ok((id, AggregateCall { aggregate, arguments: vec![column], is_distinct: false, filter: None, order: Vec::new() }))
     }
 
-    /// The groups come in the order of their first rows.
+    /// Adds a GROUP BY. Groups are ordered by their first rows.
     pub(super) fn group(&mut self, rows: &mut Rows, mut keys: Vec<ColumnId>, mut calls: Vec<(ColumnId, AggregateCall)>) -> SqlResult<()> {
         let mut seen = std::collections::HashSet::new();
         keys.retain(|key| seen.insert(*key));
-        // Of the texts for one time, a group shows the least.
+        // If several strings denote the same time, the group shows the smallest.
         for key in keys.iter().filter(|key| needs_key(&self.types[key.0])).collect::<Vec<_>>() {
             calls.push((*key, self.simple_call("MIN", *key)?.1));
         }

@@ -1,4 +1,4 @@
-//! Finds what a name stands for. A name matches exactly, or else in any case.
+//! Name resolution. An exact match wins over a case-insensitive one.
 
 use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::{Name, SqlError, SqlResult, quoted_if_needed};
@@ -13,7 +13,6 @@ use crate::plan::Columns;
 use crate::tables::Role;
 use crate::types::Type;
 
-/// A column of a table after FROM.
 #[derive(Clone)]
 pub(super) struct Visible {
     pub(super) source: Option<Name>,
@@ -26,9 +25,9 @@ pub(super) struct Visible {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     Plain,
-    /// USING has merged it with another, so only its table's name reaches it.
+    /// Merged by USING, so it must be qualified with its table.
     Merged,
-    /// It is the key that ksqlDB makes up for some joins, and only the outermost `*` shows it.
+    /// ksqlDB's synthetic join key, which only the outermost `*` shows.
     Synthetic,
 }
 
@@ -38,17 +37,17 @@ impl Visible {
     }
 }
 
-/// The names of one SELECT, and the calls that its expressions have made.
+/// The scope of one SELECT, and its pending calls.
 #[derive(Default)]
 pub(super) struct Level {
     pub(super) columns: Vec<Visible>,
     /// The names after AS, which later clauses may use.
     pub(super) aliases: Vec<(Name, Expr)>,
-    /// After GROUP BY only these columns exist, so an alias goes before any other.
+    /// The columns left after GROUP BY. An alias takes precedence over any other column.
     pub(super) grouped: Option<Columns>,
     /// The expressions of GROUP BY that use a column whose name is also an alias.
     pub(super) shadowed_keys: Vec<Expr>,
-    /// Whether an expression is bound only to compare it with those.
+    /// Whether an expression is bound only to compare it with `shadowed_keys`.
     pub(super) is_trial: bool,
     /// The parameters of the lambdas around the present expression.
     pub(super) parameters: Vec<(Name, Expr)>,
@@ -120,7 +119,7 @@ impl Binder<'_> {
         std::iter::once(&self.level).chain(self.outer.iter().rev())
     }
 
-    /// Returns what the path begins with in one level, and the names of the fields after that.
+    /// Resolves the start of a path in one scope, and returns the remaining field names.
     fn start_of<'p>(&self, path: &'p [Identifier], level: &Level, is_own: bool) -> SqlResult<Option<(Expr, &'p [Identifier])>> {
         let [first, rest @ ..] = path else { return Ok(None) };
         let last_called =

@@ -23,7 +23,7 @@ struct Late {
     distinct_on: Vec<Expr>,
 }
 
-/// What is left of a query's columns after GROUP BY or DISTINCT.
+/// The columns that survive GROUP BY or DISTINCT.
 struct Keys {
     /// Each key's expression, and its column.
     columns: Vec<(Expr, ColumnId)>,
@@ -37,7 +37,7 @@ impl Keys {
         Keys { columns, gone }
     }
 
-    /// Puts the column of each key in the place of its expression. It fails with a column that is gone.
+    /// Replaces key expressions with their columns. Fails on an ungrouped column.
     fn replace(&self, value: &mut Expr) -> Result<(), ColumnId> {
         if let Some((_, id)) = self.columns.iter().find(|(key, _)| key == value && key.as_constant().is_none()) {
             *value = Expr::column(*id, value.ty.clone());
@@ -265,7 +265,7 @@ impl Binder<'_> {
     }
 }
 
-/// A selected constant cannot be told from an equal key, so it would not be NULL in the other sets.
+/// Whether a set omits a constant key, which could not be made NULL there when selected.
 fn lack_a_constant(sets: &[Vec<usize>], keys: &[Expr]) -> bool {
     let is_in_all = |key: &Expr| sets.iter().all(|set| set.iter().any(|position| keys[*position] == *key));
     keys.iter().any(|key| key.as_constant().is_some() && !is_in_all(key))

@@ -12,7 +12,7 @@ use crate::types::Type;
 
 pub(super) fn check_widths(left: &Relation, right: &Relation) -> SqlResult<()> {
     let (left, right) = (left.outputs.len(), right.outputs.len());
-    if left == right { Ok(()) } else { Err(SqlError::new(format!("Both queries need as many columns, but they have {left} and {right}."))) }
+    if left == right { Ok(()) } else { Err(SqlError::new(format!("Both queries need the same number of columns, but they have {left} and {right}."))) }
 }
 
 fn combined(set: Set, sides: [Rows; 2]) -> Rows {
@@ -50,8 +50,7 @@ impl Binder<'_> {
         Ok(Relation { rows, outputs })
     }
 
-    /// SQLite would tell two texts of one time apart. So the rows of both sides are grouped, and each
-    /// group knows on which sides it occurs.
+    /// Implements a set operation by grouping, because SQLite compares time strings as text.
     fn set_by_groups(&mut self, mut set: Set, mut sides: [Rows; 2]) -> SqlResult<Rows> {
         for ((side, part), is_right) in sides.iter_mut().zip(&mut set.parts).zip([false, true]) {
             part.push(self.column_for(side, literal(is_right.into())));
@@ -70,7 +69,7 @@ impl Binder<'_> {
         Ok(rows)
     }
 
-    /// A constant text takes the type of the other query's column, which a column would not.
+    /// Prefers the constant, because a string literal can adopt the other query's column type.
     fn constant_or_column(&self, rows: &Rows, id: ColumnId) -> Expr {
         let computed = if let Op::Compute(columns) = &rows.plan.op { &columns[..] } else { &[] };
         let constant = computed.iter().find(|(own, value)| *own == id && value.as_constant().is_some());

@@ -1,4 +1,4 @@
-//! ksqlDB's WINDOW clause. It gives each row the bounds of its windows, and GROUP BY takes those as keys.
+//! Binds ksqlDB's WINDOW clause: adds window bounds to each row as GROUP BY keys.
 
 use ottla_sql_language::ast::{MAX_WINDOWS_PER_ROW, Window, WindowKind};
 use ottla_sql_language::{SqlResult, Value, WINDOWEND, WINDOWSTART, is_window_bound};
@@ -13,7 +13,7 @@ use crate::tables::Role;
 use crate::types::Type;
 
 impl Binder<'_> {
-    /// Makes WINDOWSTART and WINDOWEND known, also after the name of each table, as they are in ksqlDB.
+    /// Declares WINDOWSTART and WINDOWEND, also qualified by each table as in ksqlDB.
     pub(super) fn declare_bounds(&mut self) -> [ColumnId; 2] {
         self.level.columns.retain(|column| !is_window_bound(&column.name));
         let mut sources: Vec<_> = self.level.columns.iter().filter_map(|column| column.source.clone()).collect();

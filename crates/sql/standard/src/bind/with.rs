@@ -1,4 +1,4 @@
-//! WITH, and its recursion.
+//! Binds common table expressions (WITH), including recursive ones.
 
 use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::standard::{self as syntax, Body, SetOperator};
@@ -84,7 +84,7 @@ impl Binder<'_> {
         Ok(self.columns_for(&mut relation.rows, values))
     }
 
-    /// Returns the rows of a name that WITH has given.
+    /// Resolves a reference to a CTE.
     pub(super) fn common_table(&mut self, name: &Identifier) -> SqlResult<Option<Relation>> {
         let Some(table) = self.common.iter_mut().rfind(|table| table.name == name.name) else { return Ok(None) };
         let is_first = !std::mem::replace(&mut table.is_used, true);
@@ -100,7 +100,7 @@ impl Binder<'_> {
         if !is_first && !outer.is_empty() {
             return refuse(name.place, format!("{} uses a column of a query around it, so it can be named only once.", name.name));
         }
-        // The first use keeps the ids, so that the plan can take its place if there is no other.
+        // The first reference keeps the column ids, so that a CTE used once can be inlined.
         let mut columns: Vec<(ColumnId, ColumnId)> = Vec::new();
         for id in outputs.iter_mut().map(|output| &mut output.id).chain(order.iter_mut().map(|key| &mut key.column)) {
             if columns.iter().all(|(_, shared)| shared != id) {

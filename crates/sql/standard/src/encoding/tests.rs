@@ -1,4 +1,4 @@
-//! Random values of random types keep their order and come back, also from SQLite.
+//! Tests that encoded values round-trip and keep their order, also through SQLite.
 
 use std::sync::Arc;
 

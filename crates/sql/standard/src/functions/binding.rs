@@ -20,13 +20,13 @@ pub(super) type Definition = (&'static [&'static str], fn(Call) -> SqlResult<Exp
 pub(super) struct Call<'a> {
     /// The name as it was typed.
     pub(super) name: &'a str,
-    /// The first of the function's names, so that calls under different names are equal.
+    /// The canonical name, so that calls through aliases compare equal.
     pub(super) identity: &'a str,
     pub(super) arguments: Vec<Expr>,
     pub(super) context: &'a Context<'a>,
 }
 
-/// What a parameter takes. Each also takes NULL.
+/// The kind of value that a parameter accepts, besides NULL.
 #[derive(Clone, Copy)]
 pub(super) enum Takes {
     Any,
@@ -117,7 +117,7 @@ impl<'a> Call<'a> {
         std::array::from_fn(|_| arguments.next().unwrap_or_else(|| Expr::constant(Value::Null, Type::Null)))
     }
 
-    /// Returns the call of a body that no NULL reaches.
+    /// Builds a strict call: NULL if any argument is NULL.
     pub(super) fn gives(self, ty: Type, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> SqlResult<Expr> {
         Ok(Expr::strict(self.identity, ty, self.arguments, body))
     }
@@ -131,14 +131,13 @@ fn constant_interval(spelled: Expr) -> SqlResult<Expr> {
 
 type Compile<T> = Box<dyn Fn(&str) -> Result<T, String> + Send + Sync>;
 
-/// What a call makes of a text before it can use it: a pattern, a format or a zone.
+/// A compiled string argument: a pattern, a format or a time zone.
 pub(super) enum Prepared<T> {
     Constant(T),
-    /// The text differs from row to row.
+    /// A cache, for an argument that varies by row.
     Recent(Compile<T>, Mutex<HashMap<String, T>>),
 }
 
-/// How many texts that differ from row to row are kept.
 const RECENT_TEXTS: usize = 32;
 
 impl<T> Prepared<T> {

@@ -1,4 +1,4 @@
-//! The functions that take a time apart, or that cut the calendar into units.
+//! Functions that extract date parts, and that truncate or bucket times.
 
 use bigdecimal::BigDecimal;
 use ottla_java::time::calendar::{DAY_MS, civil, epoch_day};
@@ -45,11 +45,11 @@ const FIRST_MONDAY_MS: i64 = 946_857_600_000;
 
 /// A field of a time or an interval.
 struct Field {
-    /// The names beside those of its unit.
+    /// Aliases besides the unit's own names.
     names: &'static [&'static str],
-    /// The readers' results have so many decimal places.
+    /// The decimal scale of the extracted value.
     places: i64,
-    /// Whether a time of day has it.
+    /// Whether the field applies to TIME.
     is_of_clock: bool,
     of_timestamp: fn(i64) -> i64,
     of_interval: Option<fn(Interval) -> i64>,
@@ -117,7 +117,7 @@ pub(super) fn epoch_ms(span: Interval) -> i64 {
     (span.months / 12 * (365 * DAY_MS + DAY_MS / 4) + span.months % 12 * MONTH_MS).saturating_add(span.ms)
 }
 
-/// Returns the call that reads a field of the last argument, and hands it to `make` with its places.
+/// Builds a call that extracts a field of the last argument. `make` gets the value and its scale.
 fn part(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Value) -> SqlResult<Expr> {
     let is_named = |field: &&Field| {
         let is_unit = Interval::unit(name).is_some_and(|unit| Interval::unit(field.names[0]) == Some(unit));
@@ -179,8 +179,7 @@ fn bucket(call: Call) -> SqlResult<Expr> {
     })
 }
 
-/// Returns the call without its first argument, which is a unit. It joins the name, so that `'day'`
-/// and `'DAY'` make equal calls.
+/// Moves the unit argument into the function name, so that `'day'` and `'DAY'` compare equal.
 fn with_unit(mut call: Call, ty: Type, body: fn(Interval, &[Value]) -> Outcome) -> SqlResult<Expr> {
     let unit = call.unit(0)?;
     call.arguments.remove(0);

@@ -50,8 +50,7 @@ fn passes_unchanged(ty: &Type) -> bool {
     !ty.contains(&|inner| *inner == Type::Interval)
 }
 
-/// Calls a function of ksqlDB that returns the type of its first argument, and keeps what ksqlDB's
-/// types cannot say about that.
+/// Calls a ksqlDB function that returns its first argument's type, keeping the richer ad-hoc type.
 fn of_first_type(call: Call) -> SqlResult<Expr> {
     let first = call.ty(0).clone();
     let result = fallback::call(call)?;
@@ -75,7 +74,7 @@ fn map_values(call: Call) -> SqlResult<Expr> {
 /// Gives an array's elements and the second argument one type.
 fn with_element(call: Call) -> SqlResult<Call> {
     let mut call = call.takes(&[List, Any])?;
-    // A column stands for the elements, because the type of a constant would give way.
+    // Use a placeholder column: a constant would be coerced to the other type.
     let elements = Expr::column(ColumnId(0), item_type(call.ty(0)));
     let (common, mut converted) = unify([elements].into_iter().chain(call.arguments.drain(1..)).collect())?;
     converted[0] = coerce(call.arguments.remove(0), &Type::array(common))?;
@@ -192,7 +191,7 @@ fn entries(call: Call) -> SqlResult<Expr> {
 fn from_entries(call: Call) -> SqlResult<Expr> {
     let mut call = call.takes(&[List])?;
     if passes_unchanged(call.ty(0)) {
-        // To a map, 1.5 and 1.50 would be two keys.
+        // Normalize scales, or 1.5 and 1.50 would be two keys.
         call.arguments = call.arguments.into_iter().map(presented).collect();
     }
     let ty = match item_type(call.ty(0)) {

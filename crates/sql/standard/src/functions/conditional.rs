@@ -57,7 +57,7 @@ fn extreme_argument(call: Call, wanted: Ordering) -> SqlResult<Expr> {
     Ok(Expr::call(Function::new(call.identity, move |values| extreme(values, &common, wanted)).seeing_null(), ty, values))
 }
 
-/// Returns the largest or the smallest of the values that are not NULL, and the first of equal ones.
+/// Returns the largest or smallest non-NULL value, and the first one on a tie.
 pub(super) fn extreme(values: &[Value], ty: &Type, wanted: Ordering) -> Outcome {
     let mut best: Option<(Value, &Value)> = None;
     for value in values.iter().filter(|value| !value.is_null()) {

@@ -1,4 +1,4 @@
-//! Calls ksqlDB's functions, with the types that ad-hoc queries have beyond theirs.
+//! Falls back to ksqlDB's functions, adapting the extra types of ad-hoc queries.
 
 use ottla_sql_functions::{Compiled, FunctionKind, Variant};
 use ottla_sql_language::ast::{self, ExprKind};
@@ -49,7 +49,7 @@ fn types_of(arguments: &[Expr]) -> Vec<Type> {
     arguments.iter().map(|argument| argument.ty.clone()).collect()
 }
 
-/// Returns the call as the stream plan has it.
+/// Builds the call in the streaming dialect's syntax tree.
 pub(super) fn syntax(name: &str, types: &[Type]) -> ast::Expr {
     let argument =
         |(position, ty): (usize, &Type)| if *ty == Type::Null { ast::Expr::literal(Value::Null) } else { stream_plan::operand(position) };
@@ -78,7 +78,7 @@ fn narrowed(arguments: Vec<Expr>, variants: &[Variant]) -> SqlResult<Vec<Expr>> 
     arguments.into_iter().enumerate().map(narrow).collect()
 }
 
-/// Returns the types with one NULL among them replaced, in each way that might choose an overload.
+/// Yields the argument types with one NULL replaced by each candidate type.
 fn with_typed_null(types: &[Type]) -> impl Iterator<Item = Vec<Type>> {
     let nulls = (0..types.len()).filter(|position| types[*position] == Type::Null).take(2);
     nulls.flat_map(move |position| {
@@ -91,7 +91,7 @@ fn with_typed_null(types: &[Type]) -> impl Iterator<Item = Vec<Type>> {
     })
 }
 
-/// ksqlDB lists the overloads one below the other.
+/// Flattens ksqlDB's multi-line list of overloads.
 fn in_one_line(refusal: &SqlError) -> SqlError {
     let lines = refusal.message.lines().filter(|line| !line.starts_with("For detailed information"));
     let (overloads, sentences): (Vec<&str>, Vec<&str>) = lines.partition(|line| line.ends_with(')'));

@@ -1,5 +1,4 @@
-//! The scalar functions and the table functions. Those that standard SQL, PostgreSQL or DuckDB has are
-//! defined here, and every other name is ksqlDB's function.
+//! Scalar and table functions of standard SQL, PostgreSQL and DuckDB. Others fall back to ksqlDB's.
 
 mod binding;
 mod calendar;
@@ -52,7 +51,7 @@ pub(crate) fn call(name: &str, arguments: Vec<Expr>, context: &Context) -> SqlRe
     }
 }
 
-/// Returns the sorted names of all scalar functions, and of the operators that the parser makes calls of.
+/// The sorted names of all scalar functions, including operators that desugar to calls.
 pub(crate) fn names() -> Vec<&'static str> {
     let shared = ottla_sql_functions::functions().iter().filter(|function| function.kind == FunctionKind::Scalar);
     let mut names: Vec<_> =

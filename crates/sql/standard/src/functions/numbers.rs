@@ -85,7 +85,7 @@ fn round(call: Call, of_double: fn(f64) -> f64, mode: RoundingMode) -> SqlResult
     })
 }
 
-/// The result is printed as in a stream, where it is known there.
+/// The result type of rounding, which matches streaming queries where they have the call.
 fn rounded_type(number: &Expr, places: Option<&Expr>) -> Type {
     let (whole, scale) = decimals::digits(&number.ty);
     match (&number.ty, places.map(Expr::as_constant)) {
@@ -93,7 +93,7 @@ fn rounded_type(number: &Expr, places: Option<&Expr>) -> Type {
         // With ksqlDB's BIGINT, ROUND(x * 100) / 100 would be a division of integers.
         (Type::Double, None) => ANY_DECIMAL,
         (Type::Decimal { .. }, None) => decimals::type_with(whole.max(1), 0),
-        // A stream has no such quotients, and their types have twenty places or more.
+        // Inexact quotients have 20 or more places, and do not occur in streaming queries.
         (Type::Decimal { .. }, Some(Some(places))) if may_be_inexact(number) => decimals::type_with(whole, integer(places).min(scale)),
         (own, _) => own.clone(),
     }

@@ -38,7 +38,7 @@ impl Like {
         while let Some(character) = characters.next() {
             let literal = match character {
                 _ if Some(character) == escape => {
-                    characters.next().ok_or("A pattern of LIKE ends with its escape character. Double that")?
+                    characters.next().ok_or("A LIKE pattern ends with its escape character. Write it twice")?
                 }
                 '%' => {
                     parts.push(std::mem::take(&mut part));
@@ -91,7 +91,7 @@ fn expression(call: &Call, flags: &str) -> SqlResult<Prepared<Regex>> {
     if let Some(unknown) = flags.chars().find(|flag| !"cgimns".contains(*flag)) {
         return Err(call.refusal(&format!("takes the flags c, g, i, m, n and s, not {unknown:?}")));
     }
-    // Of two flags that contradict each other the last counts.
+    // Of two conflicting flags, the last wins.
     let ignores_case = flags.rfind('i') > flags.rfind('c');
     let has_lines = flags.rfind(['m', 'n']) > flags.rfind('s');
     Prepared::new(&call.arguments[1], move |pattern| {
@@ -119,7 +119,7 @@ pub(super) fn substring(call: Call) -> SqlResult<Expr> {
     })
 }
 
-/// DuckDB, Spark and BigQuery take the text first, and ksqlDB's function would then find nothing.
+/// Detects the text-first argument order of DuckDB, Spark and BigQuery, which would match nothing.
 fn extract(call: Call) -> SqlResult<Expr> {
     let is_pattern = |argument: &Expr| constant_text(argument).is_some_and(|text| text.contains(['\\', '(', '[', '^', '*', '+']));
     match &call.arguments[..] {

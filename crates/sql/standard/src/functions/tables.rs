@@ -13,7 +13,7 @@ use crate::operators::values::{check_elements, collected, integer, no_value};
 use crate::operators::{presented, stream_plan};
 use crate::types::Type;
 
-/// Among the selected expressions, these give the array itself.
+/// In the select list, these return the array itself.
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["GENERATE_SERIES"], |call| if is_of_times(&call) { times(call, true) } else { fallback::call(call) }),
     (&["RANGE"], |call| series(call, false)),

@@ -1,4 +1,4 @@
-//! The functions on texts. Positions and lengths count characters, from 1.
+//! String functions. Positions are 1-based and count characters.
 
 use std::collections::HashMap;
 
@@ -101,8 +101,7 @@ fn split_after(text: &str, characters: i64) -> (&str, &str) {
     text.split_at(text.char_indices().nth(characters).map_or(text.len(), |(at, _)| at))
 }
 
-/// A position before the first character uses up length. But `counts_back` makes a negative one count
-/// from the end, as in ksqlDB and MySQL.
+/// Positions before 1 consume length. With `counts_back` (ksqlDB, MySQL) they count from the end.
 fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
     // As in PostgreSQL, only SUBSTR reads a text of digits as a position.
     let is_pattern = |start: &Expr| start.ty.is_text() && (counts_back || spelled_number(start.clone()).ty.is_text());
@@ -130,7 +129,7 @@ fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
     })
 }
 
-/// Returns so many characters of one end. A negative number leaves out so many of the other end.
+/// Implements LEFT and RIGHT. A negative count drops characters from the other end.
 fn end_of(text: &str, characters: i64, is_left: bool) -> Value {
     let all = text.chars().count() as i64;
     let kept = if characters < 0 { all + characters } else { characters }.clamp(0, all);

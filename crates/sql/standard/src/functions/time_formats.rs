@@ -33,7 +33,7 @@ struct Piece {
 
 type Translate = fn(&str) -> Result<Vec<Piece>, String>;
 
-/// The patterns of a template, each before those that it begins with. Their case plays no part.
+/// Numeric template patterns, case-insensitive. Each precedes its own prefixes.
 const NUMBERS: &[(&str, &str)] = &[
     ("YYYY", "%Y"),
     ("IYYY", "%G"),
@@ -55,7 +55,7 @@ const NUMBERS: &[(&str, &str)] = &[
     ("OF", "%:::z"),
 ];
 
-/// The patterns that print words in their own case, with jiff's letters and the widths.
+/// Textual patterns, whose case sets the output's case, with jiff's specifier and the width.
 const WORDS: &[(&str, char, usize)] =
     &[("MONTH", 'B', 9), ("MON", 'b', 0), ("DAY", 'A', 9), ("DY", 'a', 0), ("AM", 'p', 0), ("PM", 'p', 0), ("TZ", 'Z', 0)];
 
@@ -137,7 +137,7 @@ fn printed_value(time: &Value, pieces: &[Piece]) -> Outcome {
 /// A format from a record could make a text many times its own size.
 const MAX_FORMAT: usize = 1000;
 
-/// Translates the second argument, and tries it out.
+/// Translates and validates the format in the second argument.
 fn formats(call: &Call, translate: Translate) -> SqlResult<Prepared<Vec<Piece>>> {
     Prepared::new(&call.arguments[1], move |format| {
         if format.len() > MAX_FORMAT {
@@ -184,7 +184,7 @@ fn read(call: Call, translate: Translate) -> SqlResult<Expr> {
     })
 }
 
-/// What the text leaves out is that of 1900-01-01T00:00Z, as in C and DuckDB.
+/// Parses a time. Missing fields default to 1900-01-01T00:00Z, as in C and DuckDB.
 fn parsed(text: &str, format: &str) -> Result<i64, jiff::Error> {
     let mut time = strtime::parse(format, text)?;
     let instant = match time.timestamp() {

@@ -52,7 +52,7 @@ fn now(call: Call, ty: &Type) -> SqlResult<Expr> {
     cast_to(literal(Value::Timestamp(call.takes(&[])?.context.now_ms)), ty)
 }
 
-/// Makes the present the argument of a call that has none.
+/// Defaults a missing argument to the current time.
 fn or_now(mut call: Call) -> Call {
     if call.arguments.is_empty() {
         call.arguments.push(literal(Value::Timestamp(call.context.now_ms)));
@@ -138,7 +138,7 @@ fn to_milliseconds(call: Call) -> SqlResult<Expr> {
     call.takes(&[Moment])?.gives(Type::BigInt, |values| Ok(integer(&values[0]).into()))
 }
 
-/// Returns what the clocks of a zone show at an instant.
+/// Converts an instant to a time zone's local time.
 fn in_zone(call: Call) -> SqlResult<Expr> {
     let call = call.takes(&[Text, Moment])?;
     let unknown = |name: &str| format!("Unknown time zone {}. Name one like 'Europe/Paris' or '+01:00'", excerpt(name));

@@ -38,7 +38,7 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     Ok(numbers(operator, left, right))
 }
 
-/// The name of a call has the kind of its arithmetic, because a coercion may change the call's type.
+/// The function name includes the numeric type, because a coercion may change the call's type.
 fn numbers(operator: ArithmeticOperator, left: Expr, right: Expr) -> Expr {
     let name = |kind: &str| format!("{kind} {}", operator.symbol());
     if left.ty == Type::Double || right.ty == Type::Double {
@@ -78,8 +78,7 @@ fn doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 {
     }
 }
 
-/// Returns whether an expression divides decimals by something that can leave an endless fraction.
-/// A quotient of constants has been computed already, and shows it by its length.
+/// Whether a decimal division may be non-terminating. A folded constant shows that by its length.
 pub(crate) fn may_be_inexact(expression: &Expr) -> bool {
     let always_ends = |divisor: &Value| {
         exact(divisor).is_ok_and(|divisor| {

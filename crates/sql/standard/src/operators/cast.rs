@@ -25,7 +25,7 @@ use crate::types::Type;
 /// Converts a value that is not NULL.
 pub(super) type Conversion = Arc<dyn Fn(&Value) -> Outcome + Send + Sync>;
 
-/// What the precision and scale of a DECIMAL do to a number that is converted to it.
+/// Whether a conversion to DECIMAL rounds to the target's scale.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Digits {
     Rounded,
@@ -39,7 +39,7 @@ pub(crate) fn cast(value: Expr, to: &CastType, is_try: bool) -> SqlResult<Expr> 
         CastType::AnyDecimal => (ANY_DECIMAL, Digits::Kept),
         CastType::Interval => (Type::Interval, Digits::Kept),
     };
-    // Every value has a text, so the only failure is the limit of its size, which must stay loud.
+    // A cast to STRING can only hit the size limit, which TRY_CAST must not hide.
     let is_try = is_try && to != Type::String;
     converted(value, to, digits, is_try)
 }
@@ -199,7 +199,7 @@ fn between_structs(from: &[(Name, Type)], to: &[(Name, Type)], digits: Digits) -
     })
 }
 
-/// The texts are those of a cast in a stream.
+/// Formats values as a cast in a streaming query does.
 fn to_text(from: &Type) -> Option<Conversion> {
     let from = from.clone();
     if matches!(from, Type::Array(_) | Type::Map(..) | Type::Struct(_)) {
@@ -223,7 +223,7 @@ fn to_text(from: &Type) -> Option<Conversion> {
 }
 
 fn from_text(text: &str, to: &Type, digits: Digits) -> Option<Value> {
-    // The stream plan also reads Base64, and times whose end is left out.
+    // Streaming queries also accept Base64 and partial timestamps.
     let as_in_streams = |to: SqlType| ottla_sql_functions::coerce(&text.into(), &SqlType::String, &to);
     let ms = || instant(text).map(|micros| micros.div_euclid(1000));
     match to {
@@ -242,7 +242,7 @@ fn from_text(text: &str, to: &Type, digits: Digits) -> Option<Value> {
     }
 }
 
-/// Reads PostgreSQL's words, of which a beginning is enough if it is not ambiguous.
+/// Parses PostgreSQL's boolean literals, including unambiguous prefixes.
 fn truth(text: &str) -> Option<bool> {
     let begins = |words: [&str; 4]| words.iter().any(|word| word.get(..text.len()).is_some_and(|front| front.eq_ignore_ascii_case(text)));
     let is_true = begins(["true", "yes", "on", "1"]);
@@ -254,7 +254,7 @@ fn not_finite(text: &str) -> Option<f64> {
     text.parse().ok().filter(|_| !text.contains(|character: char| character.is_ascii_digit()))
 }
 
-/// As in PostgreSQL, half of a DOUBLE goes to the even neighbour, and half of a DECIMAL away from zero.
+/// As in PostgreSQL, DOUBLE rounds half to even, and DECIMAL half away from zero.
 fn rounded_to_integer(value: &Value, is_int: bool) -> Outcome {
     let number = match value {
         Value::Double(number) if !number.is_finite() => return no_value(format!("{} is not an exact number", double_text(*number))),

@@ -1,4 +1,4 @@
-//! The conversions that need no `CAST`, and the one type that several values can take.
+//! Implicit conversions, and finding the common type of several values.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use super::values::excerpt;
 use crate::expression::Expr;
 use crate::types::Type;
 
-/// A type, and whether it is that of constants, whose texts can take any other type.
+/// A type, and whether it is a constant's: string literals coerce to any type.
 type Operand<'a> = (&'a Type, bool);
 
-/// Widens a value, or reads a time from a text. A constant text converts to whatever it spells.
+/// Widens a value, or parses a time. A string literal converts to any type that it parses as.
 pub(crate) fn coerce(value: Expr, to: &Type) -> SqlResult<Expr> {
     let is_constant = value.as_constant().is_some();
     if !is_implicit(&value.ty, to, is_constant) {
@@ -26,7 +26,7 @@ pub(crate) fn coerce(value: Expr, to: &Type) -> SqlResult<Expr> {
     }
     let shown = constant_text(&value).map_or_else(|| "a constant".to_owned(), excerpt);
     let converted = cast_to(value, to)?;
-    // A call on a constant stays a call only if it fails.
+    // If a constant was not folded, its conversion has failed.
     if is_constant && converted.as_constant().is_none() {
         return Err(SqlError::new(format!("Cannot read {shown} as {to}. Correct it, or cast the other operand to STRING.")));
     }
@@ -49,7 +49,7 @@ fn is_implicit(from: &Type, to: &Type, is_constant: bool) -> bool {
     }
 }
 
-/// Returns whether a text becomes this type by itself.
+/// Whether a string converts implicitly to this type.
 fn can_be_read(to: &Type, is_constant: bool) -> bool {
     match to {
         Type::Date | Type::Time | Type::Timestamp | Type::Bytes => true,

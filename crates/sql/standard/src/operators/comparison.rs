@@ -20,7 +20,7 @@ use crate::types::Type;
 
 /// The longest list of constants that is searched item by item.
 const SHORT_LIST: usize = 8;
-/// The most parts of an expression that is computed again for each item of a short list.
+/// The maximum node count of an expression that is re-evaluated for each list item.
 const SMALL_EXPRESSION: usize = 16;
 
 pub(crate) fn compare(operator: ComparisonOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
@@ -28,8 +28,7 @@ pub(crate) fn compare(operator: ComparisonOperator, left: Expr, right: Expr) -> 
     Ok(Expr::new(Kind::Compare(operator), Type::Boolean, vec![left, right]))
 }
 
-/// Converts two values so that [`ordering::compare`] orders them rightly. A constant gives way to
-/// the other side where it can, so that conditions on a column can limit a scan.
+/// Coerces both operands for [`ordering::compare`], preferably the constant, to allow pushdown.
 pub(crate) fn comparable(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
     let left = fitted_to(left, &right);
     let right = fitted_to(right, &left);
@@ -91,7 +90,7 @@ pub(crate) fn needs_key(ty: &Type) -> bool {
     ty.contains(&|inner| matches!(inner, Type::TimeText | Type::Interval | Type::Map(..)))
 }
 
-/// Returns what a value is sorted and grouped by: the instant of a time's text, or the length of an interval.
+/// Returns the sort and group key: a time string's instant, or an interval's length.
 pub(crate) fn sort_key(value: Expr) -> Expr {
     if !needs_key(&value.ty) {
         return value;
@@ -101,8 +100,7 @@ pub(crate) fn sort_key(value: Expr) -> Expr {
     Expr::strict("KEY", ty, vec![value], move |values| key_of(&values[0], &from))
 }
 
-/// Returns what [`ordering::compare`] must get in the place of a value. It also sorts the entries of
-/// maps, because their order plays no part in equality.
+/// Normalizes a value for [`ordering::compare`], including the order of map entries.
 pub(crate) fn key_of(value: &Value, ty: &Type) -> Outcome {
     with_leaves(value, ty, true, &|leaf, ty| match ty {
         Type::Interval => Ok(Interval::of(leaf).length().into()),

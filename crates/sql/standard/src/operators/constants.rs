@@ -1,4 +1,4 @@
-//! Gives constants their types, and reads those that are spelled as texts.
+//! Infers the types of constants, and parses string literals.
 
 use std::sync::Arc;
 

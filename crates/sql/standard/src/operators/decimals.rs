@@ -1,5 +1,4 @@
-//! Exact numbers: the types of results, and the arithmetic. Types are ksqlDB's, so that a value is
-//! printed as in a stream, but they limit nothing.
+//! Decimal arithmetic. Result types follow ksqlDB, but affect only printing, not range.
 
 use std::borrow::Cow;
 
@@ -70,7 +69,7 @@ pub(crate) fn exact(value: &Value) -> Outcome<Cow<'_, BigDecimal>> {
     }
 }
 
-/// Rounds a half away from zero. `None` is beyond BIGINT.
+/// Rounds half away from zero. `None` if the result exceeds BIGINT.
 pub(crate) fn nearest_integer(number: &BigDecimal) -> Option<i64> {
     (whole_digits(number) <= 19).then(|| number.with_scale_round(0, RoundingMode::HalfUp).to_i64())?
 }
@@ -79,7 +78,7 @@ pub(super) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &B
     compute_to(operator, left, right, 0)
 }
 
-/// A quotient gets at least the `places` that will be printed, which would otherwise end in false zeros.
+/// Computes a quotient to at least `places` places, so that it is not padded with false zeros.
 pub(super) fn compute_to(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal, places: u32) -> Outcome<BigDecimal> {
     bounded(match operator {
         ArithmeticOperator::Add => left + right,
@@ -98,11 +97,11 @@ fn unscaled(number: &BigDecimal, scale: i64) -> BigInt {
     number.with_scale(scale).into_bigint_and_scale().0
 }
 
-/// Divides exactly if the quotient ends. Otherwise it has [`QUOTIENT_DIGITS`] significant digits, and
-/// no fewer places than an operand. Zeros at the end of an operand change nothing.
+/// Divides exactly if the quotient terminates. Otherwise keeps [`QUOTIENT_DIGITS`] significant
+/// digits, and at least the operands' scale, ignoring their trailing zeros.
 fn quotient(left: &BigDecimal, right: &BigDecimal, places: u32) -> BigDecimal {
     let ((dividend, left_scale), (divisor, right_scale)) = (left.as_bigint_and_scale(), right.as_bigint_and_scale());
-    // A quotient that ends has at most one more place for each factor 2 or 5 of the divisor.
+    // A terminating quotient gains at most one place per factor 2 or 5 of the divisor.
     let more = divisor.bits() as i64;
     let shifted = unscaled(left, left_scale + more);
     if (&shifted % &*divisor).is_zero() {

@@ -1,5 +1,4 @@
-//! Intervals: their units, their texts, and what they do to a time. A day always has 24 hours,
-//! because all times are in UTC.
+//! Interval parsing, formatting and arithmetic. Times are UTC, so a day is always 24 hours.
 
 use std::fmt;
 
@@ -102,7 +101,7 @@ impl Interval {
         Interval::checked(nearest_integer(&whole_months), nearest_integer(&ms))
     }
 
-    /// Adds the months first. A day that the new month lacks becomes its last.
+    /// Adds the months first, clamping the day to the end of the month.
     pub(crate) fn added_to(self, mut ms: i64) -> Outcome<i64> {
         if self.months != 0 {
             let (year, month, day) = civil(ms.div_euclid(DAY_MS));

@@ -1,4 +1,4 @@
-//! Walks through nested types and values, and replaces the parts that hold no others.
+//! Maps over the scalar leaves of nested types and values.
 
 use std::sync::Arc;
 
@@ -9,7 +9,6 @@ use crate::function::Outcome;
 use crate::ordering::compare;
 use crate::types::Type;
 
-/// Replaces each type that holds no other.
 pub(super) fn with_leaf_types(ty: &Type, replace: &dyn Fn(&Type) -> Type) -> Type {
     match ty {
         Type::Array(item) => Type::array(with_leaf_types(item, replace)),
@@ -19,7 +18,7 @@ pub(super) fn with_leaf_types(ty: &Type, replace: &dyn Fn(&Type) -> Type) -> Typ
     }
 }
 
-/// Replaces each value that holds no other and is not NULL.
+/// Replaces each non-NULL leaf value.
 pub(super) fn with_leaves(value: &Value, ty: &Type, sorts_maps: bool, replace: &dyn Fn(&Value, &Type) -> Outcome) -> Outcome {
     let inner = |value: &Value, ty: &Type| with_leaves(value, ty, sorts_maps, replace);
     Ok(match (value, ty) {

@@ -1,4 +1,4 @@
-//! The refusal of arithmetic on types that do not fit, for numbers and times alike.
+//! The error for arithmetic on incompatible types.
 
 use ottla_sql_language::SqlError;
 use ottla_sql_language::ast::ArithmeticOperator;

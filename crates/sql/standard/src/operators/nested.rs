@@ -1,4 +1,4 @@
-//! Makes arrays, maps and structs, and takes their parts.
+//! Constructors and accessors of arrays, maps and structs.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) fn array(elements: Vec<Expr>) -> SqlResult<Expr> {
     constructed("ARRAY", Type::array(item), elements, |values| Value::Array(values.into()))
 }
 
-/// Of two entries with one key the last counts.
+/// For duplicate keys, the last entry wins.
 pub(crate) fn map(entries: Vec<(Expr, Expr)>) -> SqlResult<Expr> {
     let (keys, values) = entries.into_iter().unzip();
     let ((key, mut parts), (value, values)) = (unify_elements(keys)?, unify_elements(values)?);
@@ -34,7 +34,7 @@ pub(crate) fn map(entries: Vec<(Expr, Expr)>) -> SqlResult<Expr> {
     let places = if let Type::Decimal { scale, .. } = key { i64::from(scale) } else { 0 };
     constructed("MAP", Type::Map(Arc::new(key), Arc::new(value)), parts, move |parts| {
         let (keys, values) = parts.split_at(parts.len() / 2);
-        // To a map, 1.5 and 1.50 would be two keys.
+        // Normalize scales, or 1.5 and 1.50 would be two keys.
         let keys = keys.iter().map(|key| if let Value::Decimal(number) = key { padded(number, places).into() } else { key.clone() });
         Value::map(keys.zip(values.iter().cloned()))
     })
@@ -49,7 +49,7 @@ pub(crate) fn structure(fields: Vec<(Name, Expr)>) -> SqlResult<Expr> {
     constructed("STRUCT", ty, fields.into_iter().map(|(_, value)| value).collect(), |values| Value::Struct(values.into()))
 }
 
-/// As in ksqlDB, constants become texts if the other elements are texts that cannot take their type.
+/// As in ksqlDB, constants become strings if other elements are strings that cannot be coerced.
 fn unify_elements(elements: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
     let is_nested = |ty: &Type| matches!(ty, Type::Array(_) | Type::Map(..) | Type::Struct(_));
     let can_be_text =
@@ -143,7 +143,7 @@ fn entry(map: Expr, key_type: &Type, value_type: Arc<Type>, key: Expr) -> SqlRes
     let Some(common) = common_type((key_type, false), (&key.ty, key.as_constant().is_some())) else {
         return Err(SqlError::new(format!("The keys of the MAP are {key_type}, not {}. Cast the key.", key.ty)));
     };
-    // A hash tells 1.5 from 1.50, and 0.0 from -0.0.
+    // Hashing would distinguish 1.5 from 1.50, and 0.0 from -0.0.
     let has_one_form = !common.contains(&|ty| matches!(ty, Type::Decimal { .. } | Type::Double));
     let (key, ty) = (coerce(key, &common)?, Type::clone(&value_type));
     let map = coerce(map, &Type::Map(Arc::new(common), value_type))?;

@@ -1,4 +1,4 @@
-//! Runs an expression of the stream plan, whose functions and texts ad-hoc queries share.
+//! Evaluates expressions with the streaming engine's compiler, to reuse its functions and casts.
 
 use ottla_sql_functions::{Compiled, Compiler, MAX_VALUE_BYTES, Meter, OverBudget, Report, Settings};
 use ottla_sql_language::{SqlError, SqlResult, Value, ast};
@@ -31,7 +31,7 @@ pub(crate) fn evaluate(compiled: &Compiled, operands: &[Value]) -> Outcome {
     run(operands, &|meter, report| compiled.evaluate(operands, meter, report))
 }
 
-/// Runs compiled code, and sorts its failure into our two kinds.
+/// Runs compiled code, and classifies an error as `NoValue` or `Fatal`.
 pub(crate) fn run(operands: &[Value], code: &dyn Fn(&mut Meter, Report) -> Result<Value, OverBudget>) -> Outcome {
     let mut first_failure = None;
     let value = code(&mut Meter::default(), &mut |failure| _ = first_failure.get_or_insert(failure));

@@ -73,7 +73,7 @@ fn advice(left: &Type, right: &Type) -> &'static str {
     }
 }
 
-/// Reads a constant text as what it spells: a factor, a time or an interval.
+/// Parses a string literal operand as a number, a time or an interval.
 fn typed(operand: Expr, operator: ArithmeticOperator, other: &Type) -> SqlResult<Expr> {
     let Some(text) = constant_text(&operand).filter(|_| operand.ty == Type::String) else { return Ok(operand) };
     if matches!(operator, Multiply | Divide) {

@@ -10,7 +10,7 @@ pub fn is_time_text(text: &str) -> bool {
     Reader { rest: text.as_bytes(), is_strict: true }.instant().is_some()
 }
 
-/// Returns the microseconds since 1970. It also reads what people type, such as `2026-3-7 9:30 UTC`.
+/// Parses microseconds since 1970. Accepts loose forms such as `2026-3-7 9:30 UTC`.
 pub(super) fn instant(text: &str) -> Option<i64> {
     Reader { rest: text.trim().as_bytes(), is_strict: false }.instant()
 }

@@ -1,4 +1,4 @@
-//! Reads the values that bodies get, and limits the size of those that they make.
+//! Accessors for function arguments, and size limits for results.
 
 use bytes::Bytes;
 use ottla_java::decimal::double_value;
@@ -9,9 +9,8 @@ use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::types::Type;
 
-/// What each element, entry or field counts beside its text.
+/// The size overhead of each element, entry or field.
 const ELEMENT_BYTES: usize = 16;
-/// A message quotes at most this many characters of a value.
 const QUOTED_CHARACTERS: usize = 100;
 
 /// Returns the result of an operation on a value whose type is NULL.
@@ -98,8 +97,7 @@ pub(crate) fn check_elements(count: usize) -> Outcome<()> {
     check_bytes(count.saturating_mul(ELEMENT_BYTES))
 }
 
-/// Returns the value unless it is too large. Elements can share their memory, so a value that is
-/// small in memory may be huge when it is written.
+/// Checks a value's written size, which can far exceed its memory if elements are shared.
 pub(crate) fn weighed(value: Value) -> Outcome {
     weigh(&value, &mut 0).map(|()| value)
 }

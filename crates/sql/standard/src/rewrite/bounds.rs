@@ -1,4 +1,4 @@
-//! Finds the times, offsets and partitions that can pass a condition, so that no others are fetched.
+//! Derives timestamp, offset and partition bounds from conditions, to limit what is fetched.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

@@ -1,11 +1,11 @@
-//! Moves each condition as close to its tables as its meaning allows.
+//! Predicate pushdown.
 
 use ottla_sql_language::standard::JoinKind;
 
 use crate::expression::{Expr, Kind};
 use crate::plan::{Columns, Op, Plan};
 
-/// Splits a condition into parts that must all hold. What every branch of an OR demands is such a part too.
+/// Splits a condition into conjuncts, including those common to all branches of an OR.
 pub(crate) fn conjuncts(condition: Expr) -> Vec<Expr> {
     match condition.kind {
         Kind::And => condition.arguments.into_iter().flat_map(conjuncts).collect(),

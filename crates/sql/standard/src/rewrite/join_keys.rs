@@ -1,4 +1,4 @@
-//! Makes a column of each expression by which rows are looked up, because SQLite indexes only columns.
+//! Turns join key expressions into columns, because SQLite indexes only columns.
 
 use ottla_sql_language::ast::ComparisonOperator;
 use ottla_sql_language::standard::JoinKind;

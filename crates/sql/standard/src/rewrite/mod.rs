@@ -22,7 +22,7 @@ pub(crate) fn rewrite(program: &mut Program, tables: &[Table]) -> Vec<Scan> {
     pruning::prune(program)
 }
 
-/// A plan that is used once takes the place of its name, so that conditions reach its tables.
+/// Inlines CTEs that are used once, so that conditions can be pushed into them.
 fn inline_shared(program: &mut Program) {
     let Program { root, subqueries, shared, .. } = program;
     let mut uses = vec![0_usize; shared.len()];
@@ -47,7 +47,7 @@ fn inline(plan: &mut Plan, shared: &mut [Plan], uses: &[usize]) {
     }
 }
 
-/// Moves into each `Read` what stands directly above it and needs only one record at a time.
+/// Merges per-record operators into the `Read` directly below them.
 fn absorb(plan: &mut Plan, tables: &[Table]) {
     plan.inputs.iter_mut().for_each(|input| absorb(input, tables));
     let [input] = &mut plan.inputs[..] else { return };

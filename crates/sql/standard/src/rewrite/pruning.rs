@@ -5,7 +5,7 @@ use crate::plan::{Columns, Op, Plan, Program, Read, Set, Step, Subquery, columns
 use crate::tables::Scan;
 
 struct Pruning<'a> {
-    /// What the operators that have been passed need. No id occurs in two places, so one set serves all.
+    /// The columns needed by the operators visited so far. Ids are unique, so one set suffices.
     needed: Columns,
     subqueries: &'a mut [Subquery],
     seen_subqueries: Vec<bool>,

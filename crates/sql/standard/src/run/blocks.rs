@@ -1,7 +1,7 @@
-//! One SELECT for SQLite, to which operators are added for as long as its clauses can take them.
+//! Builds one SQLite SELECT, merging operators into it while its clauses allow.
 //!
-//! Invariant: no text of the user's gets into a statement. A column is called by its id, and any other
-//! constant than an integer is the call of a function.
+//! Invariant: no user text reaches SQLite. Columns are named by id, and non-integer constants
+//! become function calls.
 
 use crate::expression::ColumnId;
 use crate::plan::{Columns, SortKey};
@@ -43,7 +43,6 @@ pub(super) fn all_of(conditions: &[String]) -> String {
     }
 }
 
-/// A table of the database.
 #[derive(Clone)]
 pub(super) struct Stored {
     pub(super) name: String,
@@ -102,14 +101,13 @@ impl Block {
 
     /// Makes the block the subquery of a new one.
     pub(super) fn nested(self, needed: &Columns) -> Block {
-        // Without an OFFSET, SQLite would put each expression in every place that uses its column,
-        // and compute it there.
+        // The OFFSET stops SQLite from flattening the subquery and duplicating its expressions.
         let barrier = if self.has_limit || self.computed.is_empty() { "" } else { " LIMIT -1 OFFSET 0" };
         let columns = self.among(needed);
         Block::of_query(&format!("{}{barrier}", self.select(&columns)), columns)
     }
 
-    /// Returns a block that takes another clause with these columns.
+    /// Nests the block if needed, so that it accepts another clause that uses these columns.
     pub(super) fn open_to(self, used: &Columns, needed: &Columns) -> Block {
         if self.is_closed || self.computed.iter().any(|(id, _)| used.contains(id)) { self.nested(needed) } else { self }
     }

@@ -1,4 +1,4 @@
-//! The temporary database of one query, and the functions through which SQLite has values computed.
+//! A query's temporary SQLite database, and the callbacks that evaluate expressions for it.
 
 use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
@@ -23,26 +23,25 @@ use crate::plan::Program;
 use crate::tables::Host;
 use crate::types::Type;
 
-/// The most memory for SQLite's pages, and for each of its sorts.
+/// The memory limit for SQLite's page cache, and for each sort.
 const MAX_CACHE_BYTES: usize = 16 << 20;
 /// The states of a query's aggregates may always take this much together.
 const SMALL_STATES_BYTES: usize = 1 << 20;
-/// After so many instructions SQLite asks whether to go on.
+/// The number of SQLite instructions between cancellation checks.
 const CHECK_EVERY: i32 = 10_000;
-/// So many messages wait for the host. Further failures are only counted.
+/// The number of error messages that are buffered. Further errors are only counted.
 const KEPT_FAILURES: usize = 16;
 /// SQLite wants the step of a recursion to be one SELECT.
 const NESTED_STEP: &str = "The step of a recursion can only join, filter and select its rows. \
     Move DISTINCT, GROUP BY, UNNEST, window functions and subqueries of FROM to a WITH before it, or to the query after it.";
 
-/// What the functions share.
 #[derive(Default)]
 struct Shared {
     frame: Frame,
     further_failures: u64,
     /// Why a function has ended the query.
     fatal: Option<String>,
-    /// A function can take long, and SQLite counts its call as one instruction.
+    /// Also checked in callbacks, which may be slow but count as one SQLite instruction.
     is_cancelled: Arc<AtomicBool>,
 }
 
@@ -76,7 +75,7 @@ pub(super) struct Database {
 }
 
 impl Database {
-    /// The database has no name, so SQLite writes a file only when its cache is full, and unlinks it at once.
+    /// Opens an anonymous database, which spills to an unlinked file only when its cache is full.
     pub(super) fn open(limits: &Limits) -> anyhow::Result<Database> {
         let mut connection = Connection::open("")?;
         let is_cancelled = limits.is_cancelled.clone();
@@ -98,7 +97,7 @@ impl Database {
                 anyhow!("The query cannot write its temporary files: {error}. Set TMPDIR to a directory with more room.")
             }
             _ => {
-                // The statement that SQLite would add is not the user's.
+                // Omit the generated SQL from the message.
                 let cause = if let rusqlite::Error::SqlInputError { msg, .. } = error { msg } else { error.to_string() };
                 if cause == "circular reference: working" {
                     return anyhow!(NESTED_STEP);
@@ -117,7 +116,7 @@ impl Database {
         self.execute(statement).map(|()| self.connection.changes())
     }
 
-    /// Lets `fill` insert rows of so many values into a table, and returns their number too.
+    /// Lets `fill` insert rows of `width` values. Also returns the row count.
     pub(super) fn fill<T>(&self, table: &str, width: usize, fill: impl FnOnce(Store<'_>) -> anyhow::Result<T>) -> anyhow::Result<(T, u64)> {
         let places = if width == 0 { "NULL".to_owned() } else { vec!["?"; width].join(", ") };
         let (mut statement, mut count) = (self.checked(self.connection.prepare(&format!("INSERT INTO {table} VALUES ({places})")))?, 0);
@@ -164,7 +163,7 @@ impl Database {
     ) -> anyhow::Result<()> {
         let flags = FunctionFlags::default() | if is_deterministic { FunctionFlags::SQLITE_DETERMINISTIC } else { FunctionFlags::empty() };
         let (calling, last_bytes) = (self.calling.clone(), Cell::new(0));
-        // SQLite keeps the last result of each function, so together those are the row.
+        // SQLite retains each function's last result, so their sum is the row's size.
         let counted = move |context: &Context<'_>, frame: &mut Frame| {
             frame.row_bytes -= last_bytes.take();
             let others = frame.row_bytes;
@@ -283,7 +282,7 @@ impl WindowAggregate<State, Stored> for Folding {
     }
 }
 
-/// The value of a subquery. SQLite would take its first row in silence.
+/// Returns a scalar subquery's only row. SQLite would silently take the first of several.
 struct Only(Calling);
 
 impl functions::Aggregate<Option<Stored>, Stored> for Only {
@@ -295,7 +294,7 @@ impl functions::Aggregate<Option<Stored>, Stored> for Only {
         if state.replace(context.get(0)?).is_none() {
             return Ok(());
         }
-        let message = "A subquery that stands for a value has given several rows. Use an aggregate, LIMIT 1 or IN.";
+        let message = "A scalar subquery returned several rows. Use an aggregate, LIMIT 1 or IN.";
         self.0.settle(Err(Failure::Fatal(message.to_owned()))).map(drop)
     }
 

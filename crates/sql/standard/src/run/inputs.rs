@@ -9,9 +9,9 @@ use super::statements::Writer;
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::plan::{Grouping, Op, Plan, Read, SortKey};
 
-/// A recursion that has made so many rows is taken to be endless.
+/// A recursive CTE that exceeds this many rows is treated as infinite.
 const MAX_RECURSION_ROWS: u64 = 10_000_000;
-/// A larger side of a join gets an index only from SQLite, which makes one if it looks rows up there.
+/// Larger join inputs are left to SQLite's automatic indexing.
 const MAX_INDEXED_ROWS: u64 = 200_000;
 
 impl Writer<'_> {
@@ -69,7 +69,7 @@ impl Writer<'_> {
         Ok(self.shared.entry(index).or_insert(table).clone())
     }
 
-    /// A subquery runs for each row around it, but those of its inputs that do not change are computed once.
+    /// Materializes the uncorrelated inputs of a correlated subquery, so that they run once.
     pub(super) fn input_of(&mut self, plan: &Plan, input: &Plan) -> anyhow::Result<Block> {
         if let (Op::Limit { order, skip, take: Some(take) }, Op::Read(read)) = (&plan.op, &input.op) {
             return self.read(read, Some((order, skip.saturating_add(*take).try_into().unwrap_or(usize::MAX)))).map(Block::of);
@@ -89,8 +89,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Indexes the columns that the conditions compare with other tables', and tells SQLite how their
-    /// values repeat. It makes no index itself for a FULL JOIN or a range, and seldom in a subquery.
+    /// Indexes and analyzes join keys. SQLite does not auto-index for FULL JOIN or ranges, and
+    /// rarely in subqueries.
     pub(super) fn index_keys(&mut self, block: &Block, conditions: &[Expr], is_looked_up: bool) -> anyhow::Result<()> {
         for table in &block.tables {
             let (mut keys, mut ranges) = (Vec::new(), Vec::new());

@@ -1,8 +1,7 @@
 //! Runs a plan. Each `Read` fills a table of a temporary database, and SQLite does the rest.
 //!
-//! SQLite sorts in order to group, and can only sort what has been stored. So [`reading`] has three
-//! shortcuts for one table: rows that need no more go straight to the host, groups are kept in a hash
-//! table while they fit into memory, and of the first few rows in some order only those are stored.
+//! SQLite must store rows to sort or group them. [`reading`] avoids that with three single-table
+//! fast paths: streaming, in-memory hash aggregation, and top-N.
 
 mod blocks;
 mod database;

@@ -28,7 +28,7 @@ pub(super) type Store<'a> = &'a mut dyn FnMut(&mut dyn Iterator<Item = &Value>) 
 pub(super) struct Reader<'a> {
     pub(super) host: &'a mut dyn Host,
     limits: &'a Limits,
-    /// So many records of the next reading have been read before, and their failures reported.
+    /// The number of records at the start of the next scan whose errors were already reported.
     reported: i64,
 }
 
@@ -37,12 +37,12 @@ impl<'a> Reader<'a> {
         Reader { host, limits, reported: 0 }
     }
 
-    /// The memory that a shortcut may take.
+    /// The memory that a fast path may use.
     fn share(&self) -> usize {
         self.limits.max_bytes / 4
     }
 
-    /// Calls `take` for each record that passes, until that returns false. Returns how many it has read.
+    /// Calls `take` for each matching record until it returns false. Returns the count read.
     fn each(&mut self, read: &Read, take: &mut dyn FnMut(&mut Frame, &mut dyn Host) -> anyhow::Result<bool>) -> anyhow::Result<i64> {
         let (mut frame, mut row, mut counts) = (Frame::default(), Row::new(), vec![0_u64; read.steps.len()]);
         let (reported, mut sequence) = (std::mem::take(&mut self.reported), 0);
@@ -105,8 +105,7 @@ impl<'a> Reader<'a> {
         kept.iter().try_for_each(|row| store(&mut row.iter()))
     }
 
-    /// Stores each group's keys and results. If the groups outgrow their memory, it stores nothing
-    /// and returns false.
+    /// Aggregates in memory and stores the groups. Stores nothing and returns false if too large.
     pub(super) fn store_groups(&mut self, read: &Read, grouping: &Grouping, store: Store<'_>) -> anyhow::Result<bool> {
         let (mut groups, share) = (Groups::new(grouping), self.share());
         let count = self.each(read, &mut |frame, _| groups.add(frame).map(|()| groups.bytes <= share))?;

@@ -1,4 +1,4 @@
-//! Keeps the values of a correlated subquery, which SQLite would compute again for every row.
+//! Memoizes correlated subqueries, which SQLite would re-run for every row.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use super::statements::Writer;
 use crate::expression::{ColumnId, Expr};
 use crate::plan::Plan;
 
-/// The most columns that a subquery may take from outside, if its values are to be kept.
+/// The maximum number of correlated columns of a memoized subquery.
 const MAX_KEYS: usize = 16;
 /// What the hash table needs for an entry, besides the bytes of its key and value.
 const ENTRY_BYTES: usize = 128;
 
-/// A function for SQLite, which gets the key that its first arguments make.
+/// A SQLite callback that receives the cache key built from its first arguments.
 type Body = Box<dyn Fn(&mut Values, Vec<u8>, &Context<'_>) -> Stored + Send>;
 
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl Writer<'_> {
 }
 
 impl Values {
-    /// Starts again when it is full, because rows that are close together tend to share their keys.
+    /// Caches a value. A full cache is cleared, because nearby rows tend to share keys.
     fn keep(&mut self, key: Vec<u8>, value: Stored, max_bytes: usize) -> Stored {
         if self.bytes > max_bytes {
             *self = Values::default();

@@ -1,4 +1,4 @@
-//! Writes expressions for SQLite. It compares and has NULL's logic, and calls back for everything else.
+//! Generates SQLite expressions. Comparisons and logic are native; all else uses callbacks.
 
 use ottla_sql_language::Value;
 use rusqlite::types::{Value as Stored, ValueRef};
@@ -10,7 +10,7 @@ use crate::expression::{ColumnId, Expr, Kind};
 use crate::plan::{Subquery, Usage};
 use crate::types::Type;
 
-/// SQLite limits the depth of an expression, and to it a list of operands is as deep as it is long.
+/// SQLite limits expression depth, and each operand of a chain adds a level.
 const MAX_OPERANDS: usize = 8;
 /// SQLite compiles a subquery again for each mention, and cannot be interrupted then. An alias or
 /// NULLIF repeats its subquery, so the mentions can multiply with each level.
@@ -98,8 +98,7 @@ impl Writer<'_> {
         })
     }
 
-    /// `json_each` is the only function of SQLite's that gives rows for each row. Returns the call that
-    /// lists an array's items for it, and the function that takes an item back.
+    /// Implements UNNEST with `json_each`. Returns its call, and the function that decodes an item.
     pub(super) fn unnesting(&mut self, array: &Expr, item: ColumnId) -> anyhow::Result<(String, String)> {
         let list = self.callback(array, |array| match array {
             Value::Array(items) => Stored::Text(format!("[{}]", items.iter().map(as_json_string).collect::<Vec<_>>().join(","))),
@@ -116,7 +115,7 @@ impl Writer<'_> {
     }
 }
 
-/// Encodes an item as an array of one, which is a BLOB for any type, with a letter for each half of a byte.
+/// Encodes an item as a one-element array (always a BLOB), with one letter per nibble.
 fn as_json_string(item: &Value) -> String {
     let bytes = if let Stored::Blob(bytes) = to_sqlite(&Value::array([item.clone()])) { bytes } else { Vec::new() };
     let letters = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|half| char::from(b'@' | half));

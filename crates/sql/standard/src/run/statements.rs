@@ -1,4 +1,4 @@
-//! Writes the SELECT for each operator. On the way it fills the tables that the statement reads.
+//! Generates the SQLite SELECT for each operator, and fills the tables that it reads.
 
 use std::collections::HashMap;
 
@@ -18,10 +18,10 @@ pub(super) struct Writer<'a> {
     pub(super) program: &'a Program,
     pub(super) database: &'a Database,
     pub(super) reader: Reader<'a>,
-    /// The shared plans that have been stored, and the subqueries that have been written, by their positions.
+    /// The materialized CTEs and the generated subqueries, by index.
     pub(super) shared: HashMap<usize, Stored>,
     pub(super) subqueries: HashMap<usize, (String, usize)>,
-    /// How often subqueries have been mentioned. Each of `subqueries` has that number for its own text.
+    /// The number of subquery references. Each entry of `subqueries` has its own count.
     pub(super) mentions: usize,
     pub(super) names: usize,
 }
@@ -114,7 +114,7 @@ impl Writer<'_> {
     }
 
     fn join(&mut self, kind: JoinKind, conditions: &[Expr], left: &Plan, right: &Plan) -> anyhow::Result<Block> {
-        // The conditions of a side can wait until after the join, unless it keeps the rows without a match.
+        // A side's filter can move after the join, unless the join keeps unmatched rows.
         let is_flat = |block: &Block| block.is_plain() && (kind != JoinKind::Full || block.conditions.is_empty());
         let mut left = self.side(left, is_flat)?;
         let right = self.side(right, |block| is_flat(block) && !block.is_join)?;
@@ -150,7 +150,7 @@ impl Writer<'_> {
         }
         let own = self.new_name();
         let columns = if set.columns.is_empty() { String::new() } else { format!("({})", names(&set.columns)) };
-        // Without an OFFSET, SQLite would repeat what stands above for each member.
+        // The OFFSET stops SQLite from copying the outer query into each branch.
         Ok(Block::of_query(&format!("WITH {own}{columns} AS ({compound} LIMIT -1 OFFSET 0) SELECT * FROM {own}"), set.columns.clone()))
     }
 
@@ -180,8 +180,8 @@ impl Writer<'_> {
     }
 }
 
-/// A window's FILTER travels in its arguments. With one, SQLite 3.55 miscounts the rows that lie
-/// before all frames, and so leaves out others.
+/// Passes a window's FILTER as an argument: with a real FILTER, SQLite 3.55 miscounts the rows
+/// before all frames and drops others.
 fn window_arguments(call: &WindowCall, is_sqlites: bool) -> String {
     let Some(condition) = call.filter else { return names(&call.arguments) };
     if is_sqlites {

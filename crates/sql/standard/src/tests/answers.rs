@@ -1,4 +1,4 @@
-//! The clauses of standard SQL give PostgreSQL's rows.
+//! Tests that standard SQL clauses return the same rows as in PostgreSQL.
 
 use super::{check, sample};
 

@@ -13,7 +13,6 @@ use ottla_sql_language::{NoTypes, PSEUDO_COLUMNS, Row, Value};
 
 use crate::{Entry, Host, Limits, Planned, Role, Scan, Table, TableColumn, Type, plan};
 
-/// Holds the tables, and notes what the engine does.
 #[derive(Default)]
 struct Memory {
     tables: Vec<Table>,
@@ -126,7 +125,7 @@ fn sample() -> Memory {
     memory
 }
 
-/// Checks each query with enough memory for the shortcuts, and with so little that SQLite does everything.
+/// Runs each query twice: with memory for the fast paths, and with too little for them.
 #[track_caller]
 fn check(cases: &[(&str, &str)]) {
     let mut wrong = Vec::new();

@@ -1,4 +1,4 @@
-//! What has no right answer is refused, with the next step.
+//! Tests that invalid queries are rejected with a suggested fix.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ fn each_refusal_names_its_cause() {
         ("SELECT km FROM trips WHERE km", "needs a BOOLEAN"),
         ("SELECT km FROM trips UNION SELECT city, rain FROM weather", "they have 1 and 2"),
         ("SELECT km FROM trips UNION SELECT city FROM weather", "KM differs"),
-        ("SELECT (SELECT km FROM trips)", "has given several rows"),
+        ("SELECT (SELECT km FROM trips)", "returned several rows"),
         ("SELECT (SELECT MAX(t.km) FROM weather) FROM trips t", "only columns of the query around it"),
         ("SELECT km * 1000000000000000000 FROM trips", "BIGINT"),
         ("SELECT km * rain * 1000000000000000000 FROM trips, weather", "BIGINT"),

@@ -11,23 +11,23 @@ use crate::runtime::topic_rules::Flaw;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// The producer has yet to get it, or must get it again.
+    /// Not yet sent, or to be sent again.
     Unsent,
     Sent,
-    /// The production handler has given it up.
+    /// Skipped by the production handler.
     Skipped,
 }
 
 /// One output on its way to a partition.
 #[derive(Clone, Copy)]
 pub(super) struct Entry {
-    /// Its place in [`Journal::parts`], and in that part.
+    /// The index into [`Journal::parts`], and the index within that part.
     pub(super) place: (usize, usize),
     /// The index of its topic among the writer's.
     pub(super) target: usize,
     pub(super) partition: i32,
     pub(super) fate: Fate,
-    /// A dead letter goes with the current time, or without its value, if its topic demands that.
+    /// Cleared if a dead-letter record must drop its timestamp or value to be accepted.
     pub(super) has_own_time: bool,
     pub(super) has_own_value: bool,
 }
@@ -56,12 +56,12 @@ impl Entry {
 
 #[derive(Default)]
 pub(super) struct Journal {
-    /// The outputs as the tasks have made them.
+    /// The tasks' output buffers.
     pub(super) parts: Vec<(TaskId, Outputs)>,
     /// In the order of writing. The producer's tag for a record is its index here.
     pub(super) entries: Vec<Entry>,
     pub(super) size_bytes: usize,
-    /// Emptied parts for the next outputs. New memory would have to be paged in for each commit.
+    /// Reusable buffers, which avoid page faults after each commit.
     pub(super) spares: Vec<Outputs>,
 }
 
@@ -92,8 +92,7 @@ impl Journal {
         self.entries.iter_mut().filter(|entry| entry.fate == Fate::Sent).for_each(|entry| entry.fate = Fate::Unsent);
     }
 
-    /// Marks the records that have overtaken an unsent one with their key. They must follow it once
-    /// more, or the older value would be the key's last.
+    /// Resends the records that overtook an unsent one with the same key, to keep per-key order.
     pub(super) fn unsend_overtakers(&mut self, range: Range<usize>) {
         let mut unsent = HashSet::new();
         for entry in &mut self.entries[range] {

@@ -1,10 +1,8 @@
-//! Goes on after a broker has refused a record: asks the production handler about that record, and
-//! sends those again that have failed with it.
+//! Recovers from a rejected record: calls the production handler, and resends the others.
 //!
-//! No task goes back to its last commit for this. A second run could make other results, and the
-//! refused one could not be found among them.
+//! Tasks are not rolled back: a rerun could yield other results, and not the rejected one.
 //!
-//! Invariant: every round gives up a record or a part of a dead letter, so the rounds end.
+//! Invariant: every round drops a record or part of a dead-letter record, so recovery terminates.
 //!
 //! Differs: Java's handler is also asked about the valid records of a refused batch, and cannot
 //! save a transaction.
@@ -20,7 +18,7 @@ use crate::error::StreamsError;
 use crate::runtime::fault::failed;
 use crate::runtime::topic_rules::{Flaw, Refusal, follows_refusal};
 
-/// Records that may hide another refusal are sent in steps of about one batch.
+/// The step size, about one batch, for probing records for further rejections.
 const STEP_BYTES: usize = 64 << 10;
 
 impl Writer {
@@ -32,8 +30,7 @@ impl Writer {
             if self.transactional_id.is_none() {
                 return self.send_in_steps(tasks).await;
             }
-            // One refusal is the usual case. More are looked for first, or each of them would have
-            // all the records before it written again.
+            // After a second rejection, find all others first to avoid repeated resends.
             if !std::mem::take(&mut is_first) {
                 self.send_in_steps(tasks).await?;
             }
@@ -44,7 +41,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Gets a broker's verdict on each unsent record. With transactions, all of them are aborted.
+    /// Sends the unsent records to find the rejected ones. With transactions, all are then aborted.
     async fn send_in_steps(&mut self, tasks: &mut Tasks) -> Result<(), StreamsError> {
         let mut from = 0;
         while let Some(step) = self.journal.next_unsent(from, STEP_BYTES) {
@@ -64,8 +61,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Waits for the results of the records in `range`, and returns whether a broker has refused
-    /// any. Every other kind of failure is an error.
+    /// Awaits the records in `range`. Returns whether any was rejected; other failures are errors.
     async fn judge(&mut self, tasks: &mut Tasks, attempt: Attempt, range: Range<usize>) -> Result<bool, StreamsError> {
         let first = attempt.as_ref().err().map(|(_, error)| error.clone()).or_else(|| Some(self.failures().first()?.1.clone()));
         if first.is_none_or(|error| follows_refusal(&error)) {
@@ -104,8 +100,8 @@ impl Writer {
         self.note_results();
     }
 
-    /// Reads the configs of the topics again, which may foretell the next refusals. Fails if an
-    /// internal topic has refused a time that it now takes, so that no handler skips that record.
+    /// Reloads topic configs. Fails if an internal topic rejected a timestamp that it now accepts,
+    /// so that no handler skips that record.
     async fn renew_rules(&mut self, refusals: &[(usize, Refusal)]) -> Result<(), StreamsError> {
         for (index, target) in self.topics.iter_mut().enumerate() {
             let flaws = Vec::from_iter(refusals.iter().filter(|(at, _)| self.journal.entries[*at].target == index).map(|(_, it)| it.flaw));

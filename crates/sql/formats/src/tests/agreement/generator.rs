@@ -1,4 +1,4 @@
-//! Draws types that a format has, and values that favour the edges of their types.
+//! Generates random types for a format, and values biased towards edge cases.
 
 use std::ops::RangeInclusive;
 
@@ -10,7 +10,7 @@ use proptest::test_runner::TestRunner;
 use super::model::{Absence, Datum, Dialect, Field, SECONDS_PER_DAY, SYMBOLS, Type, range_of};
 use super::schemas::json_type;
 
-/// The beginning of every field's name, by which a message is seen to name one.
+/// The prefix of all field names, used to check that an error names a field.
 pub(super) const FIELD_PREFIX: &str = "item_";
 
 const INTEGERS: [&str; 10] = ["int32", "int64", "uint64", "uint32", "sint32", "sint64", "fixed32", "fixed64", "sfixed32", "sfixed64"];

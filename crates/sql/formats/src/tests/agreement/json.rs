@@ -11,7 +11,7 @@ pub(super) enum Json {
     Text(String),
     Array(Vec<Json>),
     Object(Vec<(String, Json)>),
-    /// Any text will do that gives this float.
+    /// Matches any number that parses to this float.
     Float(f32),
     Double(f64),
     /// The branch of a union, which a reader may show without its name.

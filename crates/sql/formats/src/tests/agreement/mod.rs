@@ -1,8 +1,7 @@
-//! A value that one part of ottla writes, every other part reads as the same value, or refuses with
-//! the name of a field.
+//! Cross-checks ottla's serdes: what one writes, all others read unchanged or reject by field name.
 //!
-//! Each part is held against the generated value, and never against the output of another part.
-//! `PROPTEST_RNG_SEED` and `PROPTEST_CASES` choose the schemas and their number.
+//! Each is compared with the generated value, never with another's output. `PROPTEST_RNG_SEED` and
+//! `PROPTEST_CASES` choose the schemas and their number.
 
 mod generator;
 mod json;
@@ -35,7 +34,7 @@ struct Results {
 }
 
 impl Results {
-    /// Counts what a part has done, and returns its result if it has one.
+    /// Records one implementation's outcome, and returns its value on success.
     fn judge<T>(&mut self, part: &str, outcome: Result<T, Miss>, describe: impl Fn() -> String) -> Option<T> {
         let tally = self.tallies.entry(part.to_owned()).or_default();
         tally.attempts += 1;

@@ -1,4 +1,4 @@
-//! Types and values that belong to no part of ottla.
+//! A model of types and values that is independent of the serdes under test.
 
 use std::ops::RangeInclusive;
 
@@ -50,7 +50,7 @@ impl Case {
 #[derive(Clone)]
 pub(super) enum Type {
     Boolean,
-    /// It has the name that Protobuf gives it.
+    /// Holds the Protobuf type name.
     Integer(&'static str),
     Float,
     Double,
@@ -83,7 +83,6 @@ pub(super) enum Type {
     Union(Vec<Field>),
 }
 
-/// How a record says that there is no value.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Absence {
     NullFirst,

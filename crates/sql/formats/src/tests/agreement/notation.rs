@@ -9,9 +9,9 @@ use super::model::{Absence, Datum, Dialect, Field, SECONDS_PER_DAY, SYMBOLS, Typ
 #[derive(Clone, Copy)]
 pub(super) struct Notation {
     pub(super) dialect: Dialect,
-    /// Otherwise it is the JSON of Confluent's tools.
+    /// Plain JSON, as opposed to the JSON of Confluent's tools.
     pub(super) is_plain: bool,
-    /// Whether a user types it.
+    /// Whether this is user input rather than output.
     pub(super) is_input: bool,
 }
 

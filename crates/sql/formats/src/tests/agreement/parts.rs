@@ -1,4 +1,4 @@
-//! The list of all that write and read records, with the tools and the broker's check.
+//! The readers and writers under test, including the CLI tools and broker-side validation.
 
 use std::error::Error;
 use std::rc::Rc;
@@ -12,13 +12,13 @@ use super::serializers::{AvroEncoding, AvroResolution, Prost};
 use super::typed::{Connect, Sql};
 
 pub(super) enum Miss {
-    /// The part has no such value, so nobody can ask it to write one.
+    /// The implementation cannot represent the value as input.
     CannotState,
-    /// A refusal by a part that has fewer values than the format.
+    /// Rejected by an implementation that supports only some of the format's values.
     Refused(String),
-    /// A refusal by a part that has all values.
+    /// Rejected by an implementation that should support all values.
     Failed(String),
-    /// What the part has read in the place of the value.
+    /// The wrong value that was read.
     Changed(String),
 }
 
@@ -32,7 +32,7 @@ impl Miss {
     }
 }
 
-/// The bytes of a record are those behind the id of its schema.
+/// Writes a record's payload, which follows the schema id.
 pub(super) trait Writer {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss>;
 }
@@ -127,8 +127,7 @@ impl Reader for Tools {
     }
 }
 
-/// A consumer's output as a producer's input. It shows whether a union without the name of its
-/// branch keeps that branch.
+/// Pipes consumer output into the producer, to check that untagged unions keep their branch.
 struct Pipe(Rc<Tools>);
 
 impl Writer for Pipe {

@@ -118,7 +118,7 @@ fn json_schema(ty: &Type) -> String {
 
 struct ProtoFile {
     dialect: Dialect,
-    /// Each comes after those that it uses.
+    /// In dependency order.
     definitions: Vec<String>,
     fields: usize,
 }

@@ -132,7 +132,7 @@ impl Prost {
 
 impl Writer for Prost {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
-        // The library takes -0.0 for a zero that it need not write.
+        // The library treats -0.0 as a default and omits it.
         if format!("{datum:?}").contains("Real(-0.0)") {
             return Err(Miss::CannotState);
         }

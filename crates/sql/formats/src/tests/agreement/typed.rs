@@ -1,4 +1,4 @@
-//! Connect and SQL, whose values have types of their own, and fewer than the formats.
+//! Adapters for Connect and SQL, whose type systems are narrower than the formats'.
 
 use std::cell::RefCell;
 use std::error::Error;
@@ -60,7 +60,7 @@ pub(super) struct Sql {
     registry: Arc<MemoryRegistry>,
     warnings: RefCell<String>,
     prefix: Vec<u8>,
-    /// It tells the order of the columns.
+    /// Provides the column order.
     connect: Connect,
 }
 
@@ -104,7 +104,7 @@ impl Reader for Sql {
 
 /// SQL's values are equal only with the same sign of a zero and the same scale of a decimal.
 ///
-/// A warning counts as a refusal, but only for a value that their types cannot hold.
+/// A warning counts as a rejection only if the type system cannot hold the value.
 fn compare(found: Value, expected: Option<Value>, warnings: &str) -> Result<(), Miss> {
     match expected {
         Some(expected) if expected == found => Ok(()),

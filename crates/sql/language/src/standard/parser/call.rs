@@ -55,7 +55,7 @@ fn has_keyword(parser: &Parser<'_>, keywords: &[&str]) -> bool {
     parser.outside_brackets(0).any(is_keyword) && !parser.outside_brackets(0).any(|distance| parser.ahead(distance).is(","))
 }
 
-/// The name and the arguments of the call that a syntax stands for.
+/// The function name and arguments that special syntax desugars to.
 type Rewritten = SqlResult<(&'static str, Vec<Expr>)>;
 
 fn extract(parser: &mut Parser<'_>) -> Rewritten {
@@ -75,7 +75,7 @@ fn substring(parser: &mut Parser<'_>) -> Rewritten {
     if first.is_none() {
         first = after(parser, "FROM")?;
     }
-    // SUBSTR would take a pattern of digits for a position.
+    // SUBSTR would treat an all-digit pattern as a position.
     let is_pattern = length.is_none() && first.as_ref().is_some_and(|first| matches!(first.kind, ExprKind::Literal(Value::String(_))));
     arguments.push(first.map_or_else(|| implied(1, place), |first| *first));
     arguments.extend(length.map(|length| *length));
@@ -154,7 +154,7 @@ fn clauses(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
         parser.close_list(")")?;
     }
     if parser.eat_all(&["FILTER", "("]) {
-        // DuckDB does without the keyword.
+        // The keyword is optional, as in DuckDB.
         parser.eat("WHERE");
         call.filter = Some(expression(parser)?);
         parser.expect(")")?;

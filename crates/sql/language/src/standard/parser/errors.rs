@@ -1,4 +1,4 @@
-//! Words the errors of an ad-hoc query: what was expected, what was found, and the likely cause.
+//! Syntax errors of ad-hoc queries: what was expected, what was found, and the likely cause.
 
 use crate::error::{Place, SqlError};
 use crate::lexer::{Token, TokenKind, lookalike};
@@ -58,7 +58,7 @@ const UNSUPPORTED: &[(&[&str], &str, &str)] = &[
     (&["?"], "A parameter", "Write the value itself."),
 ];
 
-/// The keywords that an error suggests for a word that resembles them.
+/// The candidates for "Did you mean" suggestions.
 #[rustfmt::skip]
 const SUGGESTED: &[&str] = &[
     "SELECT", "FROM", "WHERE", "GROUP", "ORDER", "HAVING", "LIMIT", "OFFSET", "JOIN", "INNER", "OUTER", "LEFT", "RIGHT", "FULL", "CROSS",
@@ -67,7 +67,7 @@ const SUGGESTED: &[&str] = &[
     "TUMBLING", "HOPPING", "SESSION", "PRECEDING", "FOLLOWING", "EXCLUDE", "FETCH", "FIRST", "LAST",
 ];
 
-/// Returns the error for a next token that is not `what` the grammar needs.
+/// Returns the error "expected `what`" at the next token.
 pub(crate) fn unexpected(parser: &Parser<'_>, what: &str) -> SqlError {
     let cause = odd_character(parser).or_else(|| unclosed_quote(parser));
     if cause.is_none()
@@ -100,7 +100,7 @@ pub(super) fn unsupported(place: Place, name: &str, cure: &str) -> SqlError {
     invalid(place, &format!("{name} is not supported. {cure}"))
 }
 
-/// Returns the error for a part that has the right tokens and is wrong as a whole.
+/// Returns the error for a construct that parses but is invalid.
 pub(super) fn invalid(place: Place, problem: &str) -> SqlError {
     SqlError::new(format!("{}: {}", line_and_column(place), problem.replace(char::is_control, " "))).at(place)
 }
@@ -133,7 +133,7 @@ fn unclosed_quote(parser: &Parser<'_>) -> Option<String> {
 
 fn foreign_syntax(parser: &Parser<'_>) -> Option<SqlError> {
     UNSUPPORTED.iter().find_map(|(texts, name, cure)| {
-        // The parser may have taken the first words for names.
+        // The first words may already have been consumed as identifiers.
         let first = parser.position.saturating_sub(texts.len());
         let mut candidates = parser.tokens[first..].windows(texts.len()).take(parser.position - first + 1);
         let found = candidates.find(|tokens| tokens.iter().zip(*texts).all(|(token, text)| token.text.eq_ignore_ascii_case(text)))?;

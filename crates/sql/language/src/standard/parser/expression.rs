@@ -17,7 +17,7 @@ pub(super) type Parsed = SqlResult<Box<Expr>>;
 /// Parses an operator and what follows it, given its left operand and where that begins.
 type Rule = fn(&mut Parser<'_>, Box<Expr>, Place) -> Parsed;
 
-/// How tightly an operator binds, from the loosest.
+/// Operator precedence, from lowest to highest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
     Or,
@@ -60,13 +60,13 @@ pub(super) fn operand(parser: &mut Parser<'_>, lowest: Level) -> Parsed {
     Ok(left)
 }
 
-/// Makes the node for the text since `start`, above all that the current operand has so far.
+/// Creates a node that spans from `start`, and adds a level to the current subtree.
 pub(super) fn node(parser: &mut Parser<'_>, kind: ExprKind, start: Place) -> Parsed {
     let place = parser.since(start);
     parser.grow(place).map(|()| Box::new(Expr { kind, place }))
 }
 
-/// Returns a value that the syntax stands for.
+/// Returns a literal that the syntax implies.
 pub(super) fn implied(value: impl Into<Value>, place: Place) -> Expr {
     Expr { kind: ExprKind::Literal(value.into()), place }
 }
@@ -76,7 +76,7 @@ pub(super) fn plain_call(name: &str, place: Place, arguments: Vec<Expr>) -> Box<
     Box::new(Call { name, arguments, is_distinct: false, order_by: Vec::new(), within_group: Vec::new(), filter: None, over: None })
 }
 
-/// Makes the node for syntax that stands for a call, and whose keyword or operator is at `place`.
+/// Desugars the keyword or operator at `place` into a function call.
 pub(super) fn call_node(parser: &mut Parser<'_>, name: &str, place: Place, arguments: Vec<Expr>, start: Place) -> Parsed {
     node(parser, ExprKind::Call(plain_call(name, place, arguments)), start)
 }

@@ -9,7 +9,7 @@ use crate::standard::ast::{Expr, ExprKind, GroupBy};
 /// Every row is grouped once for each set.
 const MAX_SETS: usize = 256;
 
-/// The positions of some keys.
+/// A grouping set, as indexes into the keys.
 type Set = Vec<usize>;
 
 pub(super) fn group_by(parser: &mut Parser<'_>) -> SqlResult<GroupBy> {
@@ -71,7 +71,7 @@ fn cube(parser: &Parser<'_>, parts: Vec<Set>) -> SqlResult<Vec<Set>> {
     product(parser, parts.into_iter().map(|part| vec![part, Set::new()]).collect())
 }
 
-/// Returns each way to take one set of every element.
+/// Returns the cross product of the elements' grouping sets.
 fn product(parser: &Parser<'_>, elements: Vec<Vec<Set>>) -> SqlResult<Vec<Set>> {
     let mut sets = vec![Set::new()];
     for choices in elements {

@@ -1,8 +1,6 @@
-//! The parser of ad-hoc queries, by recursive descent on the tokens and the cursor of ksqlDB's grammar.
+//! The recursive descent parser of ad-hoc queries. It shares the ksqlDB grammar's lexer and cursor.
 //!
-//! It never backtracks: where two readings are possible, a look at the next tokens or behind the
-//! closing bracket decides. Its functions are small because a debug build gives every local its own
-//! stack, and they call each other deeply.
+//! It uses lookahead and never backtracks. Functions are small to limit stack use in debug builds.
 
 mod call;
 mod errors;
@@ -25,7 +23,6 @@ use crate::error::SqlResult;
 use crate::lexer::tokens;
 use crate::parser::{Parser, TypeRegistry};
 
-/// Returns whether the statement begins as a query does.
 pub fn is_query(text: &str) -> bool {
     tokens(text).find(|token| !token.is_trivia()).is_some_and(|first| ["SELECT", "WITH", "VALUES", "("].iter().any(|word| first.is(word)))
 }

@@ -1,7 +1,7 @@
 //! `OVER`, its frames, and the `WINDOW` clause that names them.
 //!
-//! A window is defined after its uses. So the parser looks for the definitions when a `SELECT` begins,
-//! and reads one wherever its name stands.
+//! Windows are defined after their uses, so each `SELECT` first locates the definitions, and
+//! reparses one at every reference.
 
 use super::errors::{invalid, unexpected_because};
 use super::expression::{Level, expression, operand};
@@ -43,7 +43,6 @@ pub(super) fn window_clause(parser: &mut Parser<'_>) -> SqlResult<bool> {
     Ok(true)
 }
 
-/// Parses what follows `OVER`.
 pub(super) fn over(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     if parser.peek().is("(") { definition(parser) } else { named_window(parser) }
 }

@@ -19,7 +19,7 @@ pub(super) fn primary(parser: &mut Parser<'_>, start: Place) -> Parsed {
     rule(parser)(parser, start)
 }
 
-/// Chooses the rule for what comes next, and takes the tokens that tell it nothing.
+/// Chooses the next grammar rule, and consumes the leading tokens that it does not need.
 fn rule(parser: &mut Parser<'_>) -> Rule {
     let has_parentheses = parser.ahead(1).is("(");
     let has_prefix = parser.ahead(1).kind == TokenKind::String && parser.ahead(1).place.start == parser.peek().place.end;
@@ -129,7 +129,7 @@ fn interval(parser: &mut Parser<'_>, start: Place) -> Parsed {
 
 /// Parses what the standard allows after the unit of an interval.
 fn interval_qualifier(parser: &mut Parser<'_>, start: Place) -> SqlResult<()> {
-    // The most digits of the amount, as in `DAY (3)`, do not change its value.
+    // The precision, as in `DAY (3)`, does not change the value.
     if parser.peek().is("(") && parser.ahead(1).kind == TokenKind::Integer && parser.ahead(2).is(")") {
         parser.position += 3;
     }

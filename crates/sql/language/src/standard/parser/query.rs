@@ -23,7 +23,6 @@ pub(super) fn query(parser: &mut Parser<'_>, is_outermost: bool) -> SqlResult<Bo
     Ok(query)
 }
 
-/// Parses a query with its parentheses.
 pub(super) fn subquery(parser: &mut Parser<'_>) -> SqlResult<Box<Query>> {
     let start = parser.peek().place;
     parser.expect("(")?;
@@ -148,7 +147,6 @@ fn last_clauses(parser: &mut Parser<'_>, query: &mut Query, is_outermost: bool) 
     Ok(())
 }
 
-/// Parses `ORDER BY` and its items, if it comes next.
 pub(super) fn order_by(parser: &mut Parser<'_>) -> SqlResult<Vec<OrderItem>> {
     if !parser.eat("ORDER") {
         return Ok(Vec::new());

@@ -55,7 +55,7 @@ fn join(parser: &mut Parser<'_>, left: Relation, awaits_condition: bool) -> SqlR
     // A join that needs a condition ends only there: `a JOIN b JOIN c ON x ON y` joins b and c first.
     let right = if is_natural || is_cross { single_table(parser) } else { joins(parser, true) }?;
     let mut join = unconditional_join(kind, left, right, start);
-    // ksqlDB and MySQL take a CROSS JOIN with a condition for an inner join.
+    // ksqlDB and MySQL treat a CROSS JOIN with a condition as an inner join.
     let has_condition = !is_cross || (!awaits_condition && parser.is_any(0, &["ON", "WITHIN"]));
     if is_natural {
         join.condition = JoinCondition::Natural;
@@ -192,8 +192,7 @@ fn topic(parser: &mut Parser<'_>) -> SqlResult<Identifier> {
     Ok(Identifier { name: if keeps_case { typed.into() } else { typed.to_ascii_uppercase().into() }, place })
 }
 
-/// A source cannot have a dot in its name, so it gets an underscore, which Kafka does not tell apart
-/// from a dot either.
+/// Source names cannot contain dots. Underscores are safe: Kafka treats the two as colliding.
 pub(super) fn without_dots(Identifier { name, place }: Identifier) -> Identifier {
     Identifier { name: name.replace('.', "_").into(), place }
 }

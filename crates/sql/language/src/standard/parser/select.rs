@@ -22,7 +22,7 @@ pub(super) fn select(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
     Ok(select)
 }
 
-/// Parses what stands before the columns.
+/// Parses the part of a SELECT before its column list.
 fn head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
     let place = parser.advance().place;
     find_windows(parser);

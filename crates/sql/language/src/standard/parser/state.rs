@@ -1,4 +1,4 @@
-//! What the cursor knows about an ad-hoc query: its operators, its brackets and the height of its tree.
+//! Parser state for ad-hoc queries: extra operators, bracket matching and tree depth.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,12 +8,12 @@ use crate::lexer::{Token, TokenKind};
 use crate::name::Name;
 use crate::parser::{BEGINNING, MAX_DEPTH, MAX_NESTING, Parser, TypeRegistry};
 
-/// The operators that ksqlDB's lexer takes for several tokens or for none, with the longest first.
+/// The operators that ksqlDB's lexer does not read as one token, longest first.
 const OPERATORS: [&str; 8] = ["!~*", "->>", "!~", "~*", "::", "==", "~", "^"];
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// For each bracket, the position of its partner.
+    /// For each bracket, the position of the matching one.
     pub(super) partners: Vec<Option<usize>>,
     /// The words that begin a path, in upper case.
     pub(super) qualifiers: HashSet<String>,
@@ -21,7 +21,7 @@ pub(crate) struct State {
     height: usize,
     /// The named windows of the current `SELECT`, with the positions of their definitions.
     pub(super) windows: HashMap<Name, usize>,
-    /// The size of all definitions that took the place of a window's name.
+    /// The total size of the named windows that have been inlined.
     pub(super) copied_bytes: usize,
     /// The position of the last alias without `AS`, which may be a misspelt keyword.
     pub(super) bare_alias: Option<usize>,
@@ -52,7 +52,7 @@ impl<'a> Parser<'a> {
         self.position + distance >= self.tokens.len()
     }
 
-    /// Returns the distance of what follows a token, or the pair of brackets that it opens.
+    /// Returns the lookahead distance after a token, or after the bracket pair that it opens.
     pub(super) fn after(&self, distance: usize) -> usize {
         if !self.is_any(distance, &["(", "["]) {
             return distance + 1;
@@ -60,19 +60,18 @@ impl<'a> Parser<'a> {
         self.standard.partners[self.position + distance].unwrap_or(self.tokens.len()) + 1 - self.position
     }
 
-    /// Returns the distances from `first` to the next unpaired bracket, without those inside brackets.
+    /// Iterates over lookahead distances from `first` at the current bracket level.
     pub(super) fn outside_brackets(&self, first: usize) -> impl Iterator<Item = usize> {
         std::iter::successors(Some(first), |distance| Some(self.after(*distance)))
             .take_while(|distance| !self.is_past_end(*distance) && !self.is_any(*distance, &[")", "]"]))
     }
 
-    /// Notes that the parser calls itself. It must call `leave` when it is back.
+    /// Increases the recursion depth. Must be paired with `leave`.
     pub(super) fn descend(&mut self) -> SqlResult<()> {
         self.enter().map_err(|_| too_deep(self.peek().place))
     }
 
-    /// Parses what stands in parentheses that only group. They add no level to the tree, so they have
-    /// a limit of their own, and give back the level that the caller took with `descend`.
+    /// Parses grouping parentheses, which have their own depth limit and undo one `descend`.
     pub(super) fn grouped<T>(&mut self, inner: fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         self.parentheses += 1;
         if self.parentheses > MAX_NESTING {
@@ -93,7 +92,7 @@ impl<'a> Parser<'a> {
         self.standard.height = self.standard.height.max(siblings);
     }
 
-    /// Notes a node above all that was parsed since the subtree began.
+    /// Adds a level on top of the current subtree.
     pub(super) fn grow(&mut self, place: Place) -> SqlResult<()> {
         self.standard.height += 1;
         if self.standard.height > MAX_DEPTH { Err(too_deep(place)) } else { Ok(()) }

@@ -30,7 +30,7 @@ fn built_in(name: &str) -> Option<SqlType> {
     })
 }
 
-/// Returns the type that `CREATE TYPE` gave this name. It hides a name that ksqlDB does not have.
+/// Looks up a `CREATE TYPE` type. It shadows built-in type names that ksqlDB lacks.
 fn registered(parser: &Parser<'_>, name: &str) -> Option<SqlType> {
     parser.types.resolve(name).filter(|_| name != "DECIMAL" && SqlType::primitive(name).is_none())
 }
@@ -46,7 +46,7 @@ pub(super) fn is_at_typed_literal(parser: &Parser<'_>) -> bool {
         && (parser.is_any(0, &DECIMALS) || built_in(&parser.peek().text.to_ascii_uppercase()).is_some())
 }
 
-/// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` cuts the text.
+/// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` truncates.
 pub(super) fn cast_to(parser: &mut Parser<'_>, value: Box<Expr>, is_try: bool, start: Place) -> SqlResult<Box<Expr>> {
     let length = parser.ahead(2).text.parse::<i32>().ok().filter(|_| parser.is_at(0, &["VARCHAR", "("]) && parser.ahead(3).is(")"));
     let Some(length) = length else {

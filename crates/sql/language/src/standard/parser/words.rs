@@ -1,5 +1,5 @@
-//! Tells names from keywords. Fields and topics are called `order`, `end` or `offset`, so few words are
-//! reserved, and the tokens after a word decide about the others.
+//! Distinguishes identifiers from keywords. Fields are often called `order`, `end` or `offset`, so
+//! few words are reserved and lookahead decides the rest.
 
 use crate::ast::Identifier;
 use crate::error::SqlResult;
