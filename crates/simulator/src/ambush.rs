@@ -1,7 +1,7 @@
-//! Waits until a node is in the middle of some work, and then ends it, pauses it or spoils a disk.
+//! Fault triggers, which kill or pause a node, or fail its disk, in the middle of an operation.
 //!
-//! A node repeats interrupted work when it is back, so an ambush can wait for it again and strike one
-//! operation later each time. That reaches a window of a single operation.
+//! A restarted node repeats interrupted work, so a trigger can re-arm and fire one I/O operation
+//! later each time. That hits crash windows as short as a single operation.
 
 use std::path::Path;
 
@@ -12,13 +12,13 @@ use crate::kernel::disk::Health;
 use crate::kernel::{FileOperation, MILLISECOND};
 use crate::store::Operation;
 
-/// How often an ambush that follows its work strikes again.
+/// How many times a repeating trigger re-arms.
 const REPEATS: u64 = 8;
 
 /// What a node logs before a rebuild, whose first file operations look like those of a truncation.
 pub(crate) const REBUILD_BEGINS: &str = "continuing the log after its remote segments";
 
-/// Work that takes several operations on files or on the store.
+/// A multi-step file or object store activity that a fault trigger can interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     Start,
@@ -34,7 +34,7 @@ pub(crate) enum Work {
     Upload,
     /// Raising the log start, and deleting the objects below it.
     Expiry,
-    /// Beginning a replica again where a segment in the store ends.
+    /// Restarting a replica's log at the end of a remote segment.
     Rebuild,
 }
 
@@ -64,12 +64,12 @@ impl Work {
     }
 }
 
-/// What an ambush does to its node.
+/// The fault that a trigger injects into its node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Blow {
     Kill,
     PowerCut,
-    /// The node loses its partitions, and then goes on with the work.
+    /// Pause the node until it loses leadership, then let it resume the interrupted work.
     Pause,
     Disk(Health),
 }
@@ -79,13 +79,13 @@ pub(crate) struct Ambush {
     pub(crate) machine: usize,
     pub(crate) work: Work,
     pub(crate) blow: Blow,
-    /// The number of times that the work may still pass, and of operations in the fatal one.
+    /// How many occurrences of the work to skip, and then how many operations, before firing.
     spared: u64,
     operations: u64,
-    /// The operations since the fatal work began.
+    /// The number of operations since the targeted occurrence of the work began.
     counted: Option<u64>,
     repeats: u64,
-    /// The time between that operation and the blow.
+    /// The delay between the triggering operation and the fault.
     delay_ns: u64,
     pub(crate) strikes_at_ns: Option<u64>,
 }
@@ -113,7 +113,7 @@ impl Ambush {
         }
     }
 
-    /// Returns the ambush that waits for the node after this one has struck.
+    /// Returns the re-armed trigger to use after this one has fired.
     pub(crate) fn again(&self) -> Option<Ambush> {
         let repeats = self.repeats.checked_sub(1)?;
         Some(Ambush { operations: self.operations + 1, counted: None, repeats, strikes_at_ns: None, ..*self })

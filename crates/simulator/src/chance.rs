@@ -1,4 +1,4 @@
-//! Chooses by the seed.
+//! Helpers for seeded random choices.
 
 use std::ops::Range;
 

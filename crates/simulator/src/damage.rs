@@ -1,7 +1,7 @@
-//! Bytes that a disk returns in the place of those that were written.
+//! Models silent disk corruption.
 //!
-//! Only damage that can be noticed is made. Kafka's formats have no checksum for the offset and the
-//! leader epoch of a batch, nor for the digits of a checkpoint.
+//! Only detectable corruption is injected. Kafka's formats have no checksum for a batch's offset
+//! and leader epoch, nor for the digits of a checkpoint.
 
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::chance::pick;
 /// The kinds of files that get damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// An old segment of a topic of the load.
+    /// A closed segment of a workload topic.
     Segment,
     /// An old segment of a topic that a coordinator loads.
     CoordinatorSegment,
@@ -36,8 +36,8 @@ impl Part {
 pub(crate) struct Damage {
     pub(crate) part: Part,
     pub(crate) path: PathBuf,
-    /// The file as it was and as it is. A segment counts up to the end of its last damaged batch,
-    /// because what follows can be cut and written again.
+    /// The file's content before and after corruption. For a segment, only up to its last corrupt
+    /// batch, because the rest may be truncated and rewritten.
     pub(crate) sound: Vec<u8>,
     pub(crate) damaged: Vec<u8>,
     /// The partition and the offsets that are read through the damaged bytes.
@@ -49,7 +49,7 @@ impl Damage {
         std::fs::read(&self.path).is_ok_and(|content| self.is_in(&content))
     }
 
-    /// A repair that was interrupted leaves a mixture of sound and damaged bytes.
+    /// Returns whether any corrupt bytes remain. An interrupted repair may leave some.
     fn is_in(&self, content: &[u8]) -> bool {
         let mut bytes = content.iter().zip(self.sound.iter().zip(&self.damaged));
         content.len() >= self.sound.len()
@@ -89,7 +89,7 @@ pub(crate) fn spoil(sound: &[u8], log: &[u8], has_checksums: bool, random: &mut 
     damaged
 }
 
-/// Returns the place and the offsets of each batch.
+/// Returns the byte range and the offsets of each batch.
 pub(crate) fn batches(segment: &[u8]) -> Vec<(Range<usize>, RangeInclusive<i64>)> {
     let mut end = 0;
     let located = Batches::new(segment).map_while(Result::ok).map(|batch| {

@@ -1,7 +1,7 @@
-//! Damages the files of a machine, and puts back what the cluster cannot mend.
+//! Corrupts a machine's files, and restores those that the cluster cannot repair.
 //!
-//! A damaged segment is left to the cluster while another replica has its records. All else is put
-//! back, as from a backup, so that the history can go on. Until then it must cause no wrong answer.
+//! The cluster must repair a corrupt segment if another replica has its records. Other files are
+//! restored as from a backup, so the run can continue. Until then no response may be wrong.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -15,14 +15,14 @@ use crate::witness::Key;
 use crate::witness::segments::list;
 use crate::world::World;
 
-/// Not every choice changes a byte that counts.
+/// The maximum number of tries, since a random corruption may change no relevant byte.
 const ATTEMPTS: usize = 8;
 
 fn has_extension(path: &Path, extensions: &[&str]) -> bool {
     path.extension().is_some_and(|extension| extensions.iter().any(|it| extension == *it))
 }
 
-/// Returns the files with these extensions in a log, but those of its last segment.
+/// Returns the files with these extensions in a log, except those of its last segment.
 fn old_files(directory: &Path, extensions: &[&str]) -> Vec<PathBuf> {
     let mut files = list(directory);
     let active = files.iter().rfind(|path| has_extension(path, &["log"])).cloned().unwrap_or_default();
@@ -45,7 +45,7 @@ impl World<'_> {
         let Some(directory) = directory else { return Ok(false) };
         let with = |extension| list(&directory).into_iter().filter(move |path| has_extension(path, &[extension]));
         let mut files: Vec<PathBuf> = match part {
-            // With two damaged replicas, it would take the node's own rules to say what can be mended.
+            // Corrupt one replica only: with two, repairability depends on the node's logic.
             _ if part.is_segment() && self.damaged_segment(key).is_some() => Vec::new(),
             Part::Segment | Part::CoordinatorSegment => old_files(&directory, &["log"]),
             Part::Index => old_files(&directory, &["index", "timeindex", "txnindex"]),
@@ -101,13 +101,13 @@ impl World<'_> {
         Ok(disk.overwrite(path, beginning)?)
     }
 
-    /// Returns the damage that a segment of a partition still has, with the place of its machine.
+    /// Returns a partition's unrepaired segment corruption, with the index of its machine.
     pub(crate) fn damaged_segment(&self, key: Key) -> Option<(usize, &Damage)> {
         let all = self.machines.iter().enumerate().flat_map(|(index, machine)| machine.damage.iter().map(move |it| (index, &**it)));
         all.filter(|(_, it)| it.part.is_segment() && it.offsets.as_ref().is_some_and(|(of, _)| *of == key)).find(|(_, it)| it.is_there())
     }
 
-    /// Returns whether a machine has a damaged segment whose records one of the `sources` can give it.
+    /// Returns whether a machine can repair its corrupt segment from one of the `sources`.
     pub(crate) fn can_mend(&self, index: usize, damage: &Damage, sources: impl Fn(usize) -> bool) -> bool {
         let Some((key, offsets)) = damage.offsets.as_ref().filter(|_| damage.part.is_segment()) else { return false };
         let image = self.witness.image();
@@ -122,7 +122,7 @@ impl World<'_> {
             && replicas.any(|it| self.witness.has(&it, *key, offsets))
     }
 
-    /// Puts back the sound bytes of the damage that `is_chosen` picks by its machine, and forgets it.
+    /// Restores the original bytes of each corruption that `is_chosen` selects.
     pub(crate) fn undo_damage(&mut self, is_chosen: impl Fn(&Self, usize, &Damage) -> bool) -> Result<()> {
         for index in 0..self.machines.len() {
             let (chosen, left): (Vec<_>, Vec<_>) = self.machines[index].damage.iter().cloned().partition(|it| is_chosen(self, index, it));

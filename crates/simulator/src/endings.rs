@@ -1,10 +1,10 @@
-//! The reasons for which a node may end by itself. `docs/broker/troubleshooting.md` lists the same.
+//! The legitimate reasons for a node to exit, as listed in `docs/broker/troubleshooting.md`.
 
-/// What must have happened for a reason to be true.
+/// The fault that must have occurred to justify a node's exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     DiskFault,
-    /// Any fault can keep a starting broker from a controller.
+    /// No controller was reachable at startup, which any fault can cause.
     NoController,
     FullController,
     SecondProcess,
@@ -12,7 +12,7 @@ pub(crate) enum Cause {
     DamagedMetadata,
 }
 
-/// Words of the node's last line, each with its cause.
+/// Phrases in a node's last log line, each with the exit cause that it indicates.
 pub(crate) const ENDINGS: &[(&str, Cause)] = &[
     ("every log directory has failed", Cause::DiskFault),
     ("the metadata log directory", Cause::DiskFault),

@@ -1,7 +1,7 @@
-//! What can happen to a cluster in a round, and how each fault ends.
+//! The faults that can be injected in a round, and how each is reverted.
 //!
-//! No fault here is aimed at one bug. Most bugs need two events that meet in one place, so a round
-//! has a victim and a partition, on which most of its events fall.
+//! No fault targets a specific bug. Most bugs need two coinciding events, so each round directs
+//! most of its faults at one victim node and one partition.
 
 use anyhow::Result;
 use ottla_wire::internal::SharedSort;
@@ -49,7 +49,7 @@ pub(crate) enum Fault {
     /// The operator takes a disk out of `log.dirs`, and later puts it back.
     UnlistedDisk,
     EmptyDisk,
-    /// A disk comes back as it was at the beginning of a round.
+    /// A disk is rolled back to its content at the start of the round.
     OldDisk,
     /// The operator deletes a partition's directory on a stopped node.
     DeletedReplica,
@@ -61,9 +61,9 @@ pub(crate) enum Fault {
     Firewall,
     /// Some connections go silent for ever.
     SilentConnections,
-    /// A node's answers are held back, and then arrive or are lost.
+    /// A node's responses are delayed, and then delivered or dropped.
     LateAnswers,
-    /// A node's or a client's requests are held back, and arrive when it may have given them up.
+    /// A node's or client's requests are delayed, possibly until after their timeout.
     LateRequests,
     Reassignment,
     Move,
@@ -80,7 +80,7 @@ pub(crate) enum Fault {
     ClientPause,
     ClientIsolation,
     MalformedBatches,
-    /// A reader begins with the oldest records of all topics.
+    /// A consumer reads all topics from their earliest offsets.
     Latecomer,
     Store(Ailment),
     /// Tiering is switched off, or on with a backlog, or off and on again.
@@ -91,9 +91,9 @@ pub(crate) enum Fault {
     DeleteRemoteRecords,
     /// A replica misses some uploads, and is then elected uncleanly.
     StaleLeader,
-    /// The same happens to a topic that describes the store.
+    /// Like `StaleLeader`, for an internal topic with tiered storage metadata.
     StaleList,
-    /// The groups pause until their next records have left the disks.
+    /// The consumer groups pause until their next records exist only in remote storage.
     Laggards,
 }
 
@@ -158,7 +158,7 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::Latecomer,
 ];
 
-/// The faults that only a tiered history has.
+/// The faults that apply only to runs with tiered storage.
 pub(crate) const TIER_FAULTS: &[Fault] = &[
     Fault::Store(Ailment::Down),
     Fault::Store(Ailment::Silent),
@@ -181,8 +181,8 @@ pub(crate) const TIER_FAULTS: &[Fault] = &[
     Fault::Laggards,
 ];
 
-/// The faults that take no node out of service, and so can happen again and again beside the others.
-/// Late answers count three times, because they put a client's retries beside whatever comes next.
+/// Faults that take no node down, and so can recur between the others. Delayed responses have
+/// triple weight, because they make client retries overlap the next fault.
 pub(crate) const HABITS: &[Fault] = &[
     Fault::LateAnswers,
     Fault::LateAnswers,
@@ -199,7 +199,7 @@ pub(crate) const HABITS: &[Fault] = &[
     Fault::ClientPause,
 ];
 
-/// What ends a fault. Disks are named by their machine and their place in it.
+/// The action that reverts a fault. Disks are identified by machine index and disk index.
 pub(crate) enum Cure {
     Start(usize),
     Resume(ProcessId),
@@ -208,7 +208,7 @@ pub(crate) enum Cure {
     List(usize, usize),
     /// Puts back the damaged files of a metadata log.
     Restore(usize),
-    /// Opens the links that were cut around a host.
+    /// Restores the network links that were cut to isolate a host.
     Connect(Host, Vec<(Host, Host)>),
     Reset(Vec<Connection>),
     Store(Illness),
@@ -246,8 +246,8 @@ impl Round {
 
     pub(crate) fn inflict(&mut self, world: &mut World<'_>, fault: Fault) -> Result<()> {
         let mut index = if world.random.one_in(4) { self.anybody(world) } else { self.victim };
-        // Only the active controller can have a tail of metadata that must go, and only a controller
-        // can found another cluster.
+        // Only the active controller can have an uncommitted metadata tail to truncate, and only a
+        // controller can bootstrap another cluster.
         if matches!(fault, Fault::Ambush(Work::Truncation | Work::Installation) | Fault::MissingDisk) && world.random.one_in(2) {
             index = active_controller(world).unwrap_or(index);
         }
@@ -365,7 +365,7 @@ impl Round {
         if fits { (self.topic, self.partition) } else { ("plain", 0) }
     }
 
-    /// Gives a leader a reason to delete objects, or takes one back.
+    /// Triggers the deletion of remote segments, or reverts a setting that does.
     fn expire(&self, world: &mut World<'_>, how: Fault) -> Result<()> {
         let (topic, partition) = self.tiered_partition(world, true);
         match how {
@@ -375,7 +375,7 @@ impl Round {
         }
     }
 
-    /// Makes the store ill, and causes requests that meet the illness.
+    /// Injects an object store fault, and provokes requests that hit it.
     fn spoil_store(&mut self, world: &mut World<'_>, ailment: Ailment, host: Host) -> Result<()> {
         let illness = Illness { ailment, one_in: pick(&mut world.random, &[1, 2, 5]), only_for: world.random.one_in(4).then_some(host) };
         world.tell("fault", &format!("{illness:?}"));
@@ -389,15 +389,15 @@ impl Round {
         }
     }
 
-    /// Keeps a broker down until the others have left records to the store that it lacks.
+    /// Keeps a broker down until records that it lacks exist only in remote storage.
     fn leave_behind(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
         self.bring_down(world, Fault::Kill, index)?;
         let partition = self.tiered_partition(world, false);
         let_offload(world, partition)
     }
 
-    /// Leaves a partition two replicas, so that the quorum can outlast the loss of each in turn, and
-    /// elects the one that is behind the store, once or twice.
+    /// Once or twice, elects a replica that lags behind remote storage. The partition is first
+    /// reduced to two replicas, so that the quorum survives losing each in turn.
     fn elect_stale(&mut self, world: &mut World<'_>, topic: &str, partition: i32) -> Result<()> {
         let mut pair = world.plan.brokers.clone();
         world.random.shuffle(&mut pair);
@@ -421,14 +421,14 @@ impl Round {
         world.set(topic, &format!("min.insync.replicas={MIN_INSYNC_REPLICAS}")).map(drop)
     }
 
-    /// Holds the faults as they are, and checks that the cluster serves meanwhile.
+    /// Checks the cluster's availability while the current faults persist.
     pub(crate) fn watch(&self, world: &mut World<'_>, duration_ns: u64) -> Result<()> {
         let suspects: Vec<Host> =
             self.cures.iter().filter_map(|cure| if let Cure::Connect(host, _) = cure { Some(*host) } else { None }).collect();
         service::watch(world, &suspects, duration_ns)
     }
 
-    /// Damages a file, and mostly gives the cluster a reason to read it.
+    /// Corrupts a file, and usually makes the cluster read it.
     fn damage(&mut self, world: &mut World<'_>, index: usize, part: Part) -> Result<()> {
         let image = world.witness.image();
         let (mut topic, mut partition) = (self.topic, self.partition);
@@ -451,7 +451,7 @@ impl Round {
                 continue;
             }
             self.cures.extend((part == Part::Metadata).then_some(Cure::Restore(index)));
-            // Otherwise a start or the scrub nearly always finds it before a reader does.
+            // Otherwise startup or the scrubber nearly always detects it before a consumer.
             if part.is_segment() && leader == Some(index) && !world.random.one_in(3) {
                 self.watch(world, 0)?;
             }
@@ -499,7 +499,7 @@ impl Round {
         self.cures.extend(process.map(Cure::Resume));
     }
 
-    /// Lays an ambush, and gives the node a reason for the work.
+    /// Arms a fault trigger, and makes the node start the work that fires it.
     fn ambush(&mut self, world: &mut World<'_>, index: usize, work: Work) -> Result<()> {
         let ambush = Ambush::new(index, work, &mut world.random);
         world.ambushes.push(ambush);
@@ -512,7 +512,7 @@ impl Round {
             Work::Truncation | Work::Installation => {
                 // The clients still reach it, so a leader appends what the others never get.
                 self.cut(world, world.machines[index].host, world.machines.iter().map(|machine| machine.host).collect(), true);
-                // A tail goes by a truncation or by a snapshot, whichever the leader chooses.
+                // The leader chooses between truncating a divergent tail and a snapshot.
                 if work == Work::Truncation {
                     world.ambushes.push(Ambush::new(index, Work::Installation, &mut world.random));
                 }
@@ -538,7 +538,7 @@ impl Round {
         Ok(())
     }
 
-    /// Moves the round's partition to another disk, or all partitions of the load.
+    /// Moves the round's partition, or all workload partitions, to another disk.
     fn move_replicas(&self, world: &mut World<'_>, index: usize) -> Result<()> {
         let all = TOPICS.iter().flat_map(|topic| (0..topic.partitions).map(|partition| (topic.name, partition)));
         let chosen: Vec<_> = if world.random.one_in(2) { all.collect() } else { vec![(self.topic, self.partition)] };
@@ -561,7 +561,7 @@ impl Round {
         world.start(twin)
     }
 
-    /// Returns the place of a disk, mostly of the one with the round's partition.
+    /// Picks a disk index, usually that of the disk with the round's partition.
     fn disk(&self, world: &mut World<'_>, index: usize) -> usize {
         let machine = &world.machines[index];
         let has_it = |log_dir: std::path::PathBuf| log_dir.join(format!("{}-{}", self.topic, self.partition)).exists();
@@ -581,7 +581,7 @@ impl Round {
         let machine = &world.machines[index];
         let (disk, id) = (machine.disks[place], machine.id());
         let is_whole = (1..machine.disks.len()).all(|place| machine.data_disks.contains(&place));
-        // A voter that forgets can undo Raft in any system. `replace_voter` takes the needed care.
+        // A voter that loses its state breaks any Raft. Only `replace_voter` does this, safely.
         let has_votes = place == 0 && world.plan.controllers.contains(&machine.node_id);
         let is_possible = match fault {
             Fault::UnlistedDisk => place != 0 && machine.data_disks.len() > 1,
@@ -671,7 +671,7 @@ impl Round {
         }
     }
 
-    /// Ends one of the faults, if there is one.
+    /// Reverts one of the active faults, if any.
     pub(crate) fn cure_one(&mut self, world: &mut World<'_>) -> Result<()> {
         if self.cures.is_empty() {
             return Ok(());
@@ -717,7 +717,7 @@ impl Round {
         Ok(())
     }
 
-    /// Gives a voter of a calm cluster new disks, sometimes with the wrong flag at first.
+    /// Replaces the disks of a voter in a healthy cluster, sometimes misformatting them at first.
     pub(crate) fn replace_voter(&mut self, world: &mut World<'_>) -> Result<()> {
         let (index, voters) = (self.victim, &world.plan.controllers);
         if voters.len() < 3 || !voters.contains(&world.machines[index].node_id) {
@@ -728,7 +728,7 @@ impl Round {
         let is_mistaken = world.plan.dynamic_quorum.is_some() && world.random.one_in(2);
         for format in [Format::Standalone, Format::Joining].into_iter().skip(usize::from(!is_mistaken)) {
             world.kill(index);
-            // The other two must have all that is committed before this one votes without a memory.
+            // The other voters need all committed records before this empty one votes.
             world.run_for(8 * SECOND)?;
             world.machines[index].disks.iter().try_for_each(|&disk| world.kernel.disks[disk].restore(&Image::default()))?;
             world.machines[index].is_misformatted = format == Format::Standalone;
@@ -740,7 +740,7 @@ impl Round {
     }
 }
 
-/// Gives a partition time to leave its next few records to the store.
+/// Waits for a partition to offload its next few records to remote storage.
 fn let_offload(world: &mut World<'_>, (topic, partition): (&str, i32)) -> Result<()> {
     let Some(key) = world.witness.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
     let end = world.witness.offset_after(key, true).unwrap_or(0);
@@ -770,12 +770,12 @@ fn active_controller(world: &World<'_>) -> Option<usize> {
     world.machines.iter().position(|machine| Some(machine.id()) == world.witness.active_controller())
 }
 
-/// Returns the places of the machines that belong to the cluster.
+/// Returns the indexes of the machines that belong to the cluster.
 pub(crate) fn in_service(world: &World<'_>) -> Vec<usize> {
     (0..world.machines.len()).filter(|&index| !world.machines[index].is_retired).collect()
 }
 
-/// Lets a moment pass, or more than a session.
+/// Waits either briefly or for longer than a session timeout.
 pub(crate) fn linger(world: &mut World<'_>) -> Result<()> {
     let most_ms = pick(&mut world.random, &[10, 300, 1500, 4000, 8000]);
     let duration_ns = world.random.below(most_ms * MILLISECOND);

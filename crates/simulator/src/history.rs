@@ -1,13 +1,13 @@
-//! One history: a cluster is founded, goes through rounds of faults under load, and is examined.
+//! A history is one simulation run: bootstrap a cluster, inject faults under load, and verify it.
 //!
-//! Each round has one pair of faults, and some more by chance. Consecutive seeds go through all
-//! ordered pairs. Then the faults end in a random order, and the cluster must become calm.
+//! Each round injects one pair of faults plus some random ones; consecutive seeds cover all ordered
+//! pairs. The faults are then reverted in random order, and the cluster must converge.
 //!
-//! Some bugs need three events, or two in a short time. So a history also has a few habits: mild
-//! faults that it repeats between the others. In some histories the clients wait for answers
-//! whenever a fault begins, and in some rounds the last fault outlasts every timeout.
+//! Some bugs need three events, or two in quick succession, so a history also repeats a few mild
+//! background faults. In some histories clients have requests in flight whenever a fault starts,
+//! and in some rounds the last fault outlasts every timeout.
 //!
-//! After some faults the history stands still, and `service` checks what the cluster serves meanwhile.
+//! After some faults, injection pauses while the cluster's availability is checked.
 
 use std::path::Path;
 
@@ -29,7 +29,7 @@ use crate::world::{Client, World, registered, topics};
 
 pub(crate) const ROUNDS: u64 = 5;
 
-/// The time in which a healed cluster must serve again: some of its longest timeouts in a row.
+/// The time limit for recovery after the last fault: several of the longest timeouts in a row.
 const CALM_WITHIN_NS: u64 = 60 * SECOND;
 
 /// Long enough for the rest of the cluster and the clients to go on without a node.
@@ -51,7 +51,7 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<
             round.replace_voter(world)?;
             settle(world)?;
         }
-        // A step that is prime to the number of pairs reaches each, and unlike ones in a row.
+        // A stride coprime to the number of fault pairs visits all, and varies consecutive ones.
         let pair = ((seed % (1 << 32) * ROUNDS + number) * 2081) as usize % FAULTS.len().pow(2);
         let mut faults = vec![FAULTS[pair / FAULTS.len()], FAULTS[pair % FAULTS.len()]];
         let (count, more) =
@@ -70,7 +70,7 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<
             round.inflict(world, fault)?;
             linger(world)?;
             match fault {
-                // Threads get stuck one by one, and a limit ends the wait, so this is worth a longer look.
+                // Threads block on a hung disk gradually until a timeout, so watch longer.
                 Fault::Disk(Health::Hung) => round.watch(world, 6 * SECOND)?,
                 Fault::Damage(_) if !world.random.one_in(3) => round.watch(world, 0)?,
                 _ if world.random.one_in(4) => round.watch(world, 0)?,
@@ -88,8 +88,8 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<
             }
         }
         while !round.cures.is_empty() {
-            // A node that is cut off still answers with what it knew, so cuts last long most often.
-            // So do the faults of the store, which must outlast retention and grace times.
+            // Prefer long network partitions, because an isolated node serves stale data, and long
+            // object store faults, which must outlast retention and grace periods.
             if let [last] = &round.cures[..]
                 && world.random.one_in(if matches!(last, Cure::Connect(..) | Cure::Store(_)) { 2 } else { 10 })
             {
@@ -155,8 +155,7 @@ fn begin_at(directory: &Path, offset: i64) -> Result<()> {
     Ok(())
 }
 
-/// Does what an operator does after the faults, waits until the cluster is calm, and has the witness
-/// judge it.
+/// Runs an operator's recovery steps, waits for convergence, and checks the invariants.
 fn settle(world: &mut World<'_>) -> Result<()> {
     if !world.ambushes.is_empty() {
         world.run_until(4 * SECOND, |world| world.ambushes.is_empty())?;
@@ -205,7 +204,7 @@ fn settle(world: &mut World<'_>) -> Result<()> {
     world.undo_damage(|_, _, _| true)?;
     let image = world.witness.image();
     world.machines.iter_mut().filter_map(|machine| machine.life.as_mut()).for_each(|life| life.last_calm = Some(image.clone()));
-    // So many partitions would make the rest of the history slow.
+    // Delete the large topic, whose many partitions would slow down the rest of the run.
     if image.topics.topic(CROWD).is_some() {
         let tool = world.delete(CROWD)?;
         world.failure_of(tool)?;
@@ -213,8 +212,7 @@ fn settle(world: &mut World<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Puts back the segments that no replica can mend. Returns the invariant that fails if the cluster
-/// stays as it is, and why.
+/// Restores unrepairable segments. Returns the invariant that does not hold yet, and why.
 fn unrest(world: &mut World<'_>) -> Result<Option<(&'static str, String)>> {
     let all_run = in_service(world).iter().all(|&index| world.machines[index].life.is_some());
     world.undo_damage(|world, index, damage| damage.part.is_segment() && all_run && !world.can_mend(index, damage, |_| true))?;
@@ -235,7 +233,7 @@ fn judge(world: &mut World<'_>) -> Result<()> {
     world.witness.calm(&nodes)
 }
 
-/// Switches off the one of two machines with one ID that the controller does not know.
+/// Of two machines with the same node ID, shuts down the one that is not registered.
 fn retire_twins(world: &mut World<'_>) {
     let image = world.witness.image();
     for index in in_service(world) {
@@ -246,7 +244,7 @@ fn retire_twins(world: &mut World<'_>) {
     }
 }
 
-/// Returns what keeps the cluster from being calm.
+/// Returns why the cluster has not converged yet.
 fn trouble(world: &World<'_>) -> Option<String> {
     let image = world.witness.image();
     for machine in world.machines.iter().filter(|machine| !machine.is_retired) {
@@ -301,7 +299,7 @@ fn examine_bucket(world: &mut World<'_>) -> Result<()> {
     }
 }
 
-/// Ends the load, has every topic read, stops the cluster and has its disks compared.
+/// Stops the workload, reads every topic, stops the cluster and compares its disks.
 fn examine(world: &mut World<'_>) -> Result<()> {
     world.kill_client(0);
     world.run_for(SECOND)?;

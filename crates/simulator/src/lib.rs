@@ -2,17 +2,17 @@
 //! time, sockets and disks, under faults that a seed chooses. `docs/internals/simulator.md` is its manual,
 //! and `.ci/simulator` has its `main`.
 //!
-//! | Module | Holds |
+//! | Module | Contents |
 //! |---|---|
-//! | `kernel` | threads, time, TCP and disks, below the system calls |
-//! | `plan`, `machine`, `world` | the cluster, and the loop that runs it |
+//! | `kernel` | simulated threads, time, TCP and disks, behind the system calls |
+//! | `plan`, `machine`, `world` | the cluster's configuration, state and event loop |
 //! | `store` | the object store of tiered topics |
-//! | `load`, `operator` | what clients and an operator do |
-//! | `faults`, `ambush`, `damage`, `decay` | what goes wrong |
-//! | `witness`, `service`, `endings` | what must hold |
-//! | `history`, `runs` | the course of one history, and of many |
+//! | `load`, `operator` | client workloads and admin actions |
+//! | `faults`, `ambush`, `damage`, `decay` | fault injection |
+//! | `witness`, `service`, `endings` | checks of safety invariants, availability and node exits |
+//! | `history`, `runs` | one seeded run (a *history*), and batches of runs |
 
-// The kernel knows the registers and system calls of one system on one kind of processor.
+// The simulated kernel supports only Linux on x86-64.
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
 mod ambush;

@@ -12,32 +12,32 @@ use crate::kernel::network::Host;
 use crate::kernel::{DiskId, FSTAB, MOUNTINFO, ProcessId};
 use crate::witness::Node;
 
-/// The process of a node.
+/// The state of one node process, from its start to its exit.
 #[derive(Default)]
 pub(crate) struct Life {
     pub(crate) process: ProcessId,
     pub(crate) is_ready: bool,
     /// It was sent SIGTERM.
     pub(crate) is_stopping: bool,
-    /// It has begun to end by itself because of a disk. One that hangs keeps its process from ending.
+    /// The node is shutting down after a disk failure. A hung disk can block its exit.
     pub(crate) is_ending: bool,
-    /// An ambush has paused it until this time.
+    /// When to resume the process, if a fault trigger has paused it.
     pub(crate) wakes_at_ns: Option<u64>,
-    /// The places of the disks that had a fault during this life.
+    /// The indexes of the disks that had a fault while this process ran.
     pub(crate) bad_disks: BTreeSet<usize>,
-    /// Whether a disk of any machine was full during this life.
+    /// Whether a disk of any machine was full while this process ran.
     pub(crate) has_met_full_disk: bool,
-    /// The damage that its files had at some time during this life.
+    /// The file corruptions that existed at some time while this process ran.
     pub(crate) damage: Vec<Rc<Damage>>,
-    /// The operator has put a segment back under it.
+    /// A segment was restored while the process was running.
     pub(crate) needs_restart: bool,
-    /// The metadata when the cluster was last calm, if this process ran then.
+    /// The metadata when the cluster last converged, if this process was running then.
     pub(crate) last_calm: Option<Arc<MetadataImage>>,
     pub(crate) last_error: String,
 }
 
 impl Life {
-    /// Returns the names of the files of the metadata log that were damaged during this life.
+    /// Returns the names of the metadata log files that were corrupt while this process ran.
     pub(crate) fn damaged_metadata(&self) -> impl Iterator<Item = &str> {
         self.damage.iter().filter(|damage| damage.part == Part::Metadata).filter_map(|damage| damage.path.file_name()?.to_str())
     }
@@ -53,18 +53,18 @@ pub(crate) struct Machine {
     /// It differs from the host on a machine that replaces or duplicates another one.
     pub(crate) node_id: Host,
     pub(crate) directory: PathBuf,
-    /// The first holds the metadata log.
+    /// The machine's disks. The first holds the metadata log.
     pub(crate) disks: Vec<DiskId>,
-    /// The places in `disks` of those that `log.dirs` names.
+    /// The indexes in `disks` of the disks listed in `log.dirs`.
     pub(crate) data_disks: Vec<usize>,
     pub(crate) life: Option<Life>,
     /// When the node is started if it does not run then. `None` leaves it down.
     pub(crate) starts_at_ns: Option<u64>,
-    /// The places of the disks that are not mounted.
+    /// The indexes of the disks that are not mounted.
     pub(crate) missing_disks: BTreeSet<usize>,
-    /// What its files have suffered since the last calm. The node may have mended it.
+    /// The corruptions injected since the cluster last converged. Some may be repaired by now.
     pub(crate) damage: Vec<Rc<Damage>>,
-    /// It was formatted as a cluster of its own, so what it claims is not the cluster's.
+    /// The node was formatted as a separate cluster, so its responses are not checked.
     pub(crate) is_misformatted: bool,
     /// It has been taken out of the cluster for good.
     pub(crate) is_retired: bool,

@@ -1,5 +1,5 @@
-//! What an operator does with ottla's tools. Changes of the running cluster are not waited for, so
-//! that faults can meet them; they may fail.
+//! Admin actions, run with ottla's tools. Changes to a running cluster are not awaited, so that
+//! they overlap with faults; they may fail.
 
 use anyhow::{Context, Result, bail};
 use ottla_log::metadata::image::ConfigResource;
@@ -14,8 +14,8 @@ use crate::machine::Machine;
 use crate::plan::Topic;
 use crate::world::World;
 
-/// A topic that takes two brokers past every number of partitions from which on a node works in
-/// another way. The highest is that of a hand-over in steps, 250.
+/// A topic with enough partitions on two brokers to exceed every threshold that changes a node's
+/// behavior. The highest is 250, for batched leadership handover.
 pub(crate) const CROWD: &str = "crowd";
 const CROWD_PARTITIONS: usize = 260;
 
@@ -27,7 +27,7 @@ pub(crate) enum Format {
     Standalone,
 }
 
-/// What a topic does with the store.
+/// A topic's tiered storage mode.
 #[derive(Clone, Copy)]
 pub(crate) enum TierMode {
     On,
@@ -41,7 +41,7 @@ pub(crate) fn is_disposable(topic: &str) -> bool {
 }
 
 impl World<'_> {
-    /// Adds a machine with formatted disks, and returns its place.
+    /// Adds a machine with formatted disks, and returns its index.
     pub(crate) fn add_machine(&mut self, host: Host, node_id: Host) -> Result<usize> {
         let is_broker = self.plan.brokers.contains(&node_id);
         let first = usize::from(is_broker && self.plan.has_metadata_disk);
@@ -152,8 +152,8 @@ impl World<'_> {
         self.set(topic, &configs)
     }
 
-    /// Follows the advice of a cluster that has lost its token for the store, and so cannot tell itself
-    /// from a clone. Without a permitted loss, a cluster must need no help.
+    /// Applies the takeover config that a cluster suggests when it has lost its bucket ownership
+    /// token. This must be necessary only after a permitted data loss.
     pub(crate) fn take_store_back(&mut self) -> Result<()> {
         if let Some(config) = self.takeover.take()
             && self.witness.permitted_losses().contains(&format!("{REMOTE_OWNER}-0"))

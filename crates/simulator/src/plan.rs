@@ -1,6 +1,5 @@
-//! The cluster of a history: its machines, their settings and the topics. The seed chooses among
-//! layouts and settings that people run. Intervals are shorter than Kafka's, in the same
-//! proportions, so that a history meets more of what happens at each.
+//! The cluster configuration of a run: machines, settings and topics, chosen by the seed from
+//! realistic options. Kafka's intervals are scaled down, so periodic tasks run more often.
 
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
@@ -34,14 +33,14 @@ pub(crate) const TOPICS: [Topic; 6] = [
 
 const CLIENTS: [Role; 4] = [Role::Writer, Role::Reader, Role::Copier(1), Role::Copier(2)];
 
-/// How a history uses the store.
+/// The tiered storage settings of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Tiering {
     /// The topics that are tiered until a fault changes that.
     pub(crate) topics: Vec<&'static str>,
-    /// They are tiered only when they already have records.
+    /// Whether tiering is enabled only after the topics have records.
     pub(crate) has_backlog: bool,
-    /// The config that limits what they keep on the disks, and its value.
+    /// The name and value of the topics' local retention config.
     pub(crate) local_retention: (&'static str, u64),
     settings: Vec<(&'static str, &'static str)>,
 }
@@ -78,11 +77,11 @@ pub(crate) struct Plan {
     /// The IDs of the nodes, which are their hosts too.
     pub(crate) controllers: Vec<Host>,
     pub(crate) brokers: Vec<Host>,
-    /// The directory IDs of the first voters, if the voters stand in the metadata log.
+    /// The directory IDs of the initial voters, if the quorum is dynamic.
     pub(crate) dynamic_quorum: Option<Vec<Uuid>>,
     pub(crate) data_disks: usize,
     pub(crate) has_metadata_disk: bool,
-    /// The disks stand in `/etc/fstab`. Otherwise a node has a folder for its notes about them.
+    /// Whether the disks are in `/etc/fstab`. Otherwise a node tracks them in a state folder.
     pub(crate) has_fstab: bool,
     /// The features that are not at their default levels.
     pub(crate) features: Vec<&'static str>,
@@ -146,7 +145,7 @@ impl Plan {
 
     pub(crate) fn add_tiering(&mut self, random: &mut Random) {
         self.tiering = Some(Tiering::new(random, self.first_offset));
-        // More segments would spend the time on uploads without a fault, and fewer would not meet one.
+        // Shorter rolls waste time on fault-free uploads; longer ones rarely overlap a fault.
         self.settings.iter_mut().filter(|(name, _)| *name == "log.roll.ms").for_each(|(_, ms)| *ms = (*ms).clamp(3000, 8000));
     }
 

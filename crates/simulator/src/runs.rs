@@ -1,4 +1,4 @@
-//! Plays histories on each processor, and reports them.
+//! Runs simulations in parallel on all CPUs, and reports the results.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -17,7 +17,7 @@ use crate::kernel::SECOND;
 use crate::violation::Violation;
 use crate::world::{Programs, World};
 
-/// The histories that have tiered topics.
+/// Which simulation runs use tiered storage.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tiered {
     Never,
@@ -26,7 +26,6 @@ pub(crate) enum Tiered {
     Always,
 }
 
-/// The seeds of a run.
 pub(crate) enum Seeds {
     Consecutive { first: u64, count: u64 },
     Listed(Vec<u64>),
@@ -46,16 +45,16 @@ pub(crate) struct Options {
     pub(crate) programs: Programs,
     pub(crate) seeds: Seeds,
     pub(crate) rounds: u64,
-    /// Every round has this fault too.
+    /// A fault to inject in every round, in addition to the others.
     pub(crate) focus: Option<Fault>,
     pub(crate) tiered: Tiered,
     /// No history begins after this time.
     pub(crate) time_limit: Duration,
     pub(crate) jobs: usize,
     pub(crate) stops_at_failure: bool,
-    /// Each history is played twice, and must be the same.
+    /// Whether to run each seed twice, to check determinism.
     pub(crate) repeats: bool,
-    /// Where the disks of the histories are left.
+    /// The directory in which to keep the simulated disks after each run.
     pub(crate) keep: Option<PathBuf>,
 }
 

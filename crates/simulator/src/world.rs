@@ -1,7 +1,6 @@
-//! All that takes part in a history, and the loop that passes the kernel's events to the witness.
+//! The state of a simulation run, and the loop that feeds kernel events to the invariant checker.
 //!
-//! The world also does what a service manager does: it starts a node or a client again that has
-//! ended by itself.
+//! Like a service manager, it also restarts nodes and clients that exit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -28,11 +27,11 @@ use crate::witness::{Amnesia, Witness, files};
 /// The host on which the operator runs tools.
 pub(crate) const OPERATOR: Host = 100;
 
-/// The programs of a history.
+/// The executables that a simulation runs.
 pub(crate) struct Programs {
     pub(crate) ottla: PathBuf,
     pub(crate) simulator: PathBuf,
-    /// The filter for the nodes' logs, if the history is told as it happens.
+    /// The nodes' log filter, if events are printed during the run.
     pub(crate) tells: Option<String>,
 }
 
@@ -54,19 +53,19 @@ pub(crate) struct World<'a> {
     pub(crate) ambushes: Vec<Ambush>,
     /// The tools that run or have ended, each with its end and its output.
     pub(crate) tools: BTreeMap<ProcessId, (Option<End>, String)>,
-    /// The config with which a node has advised to take the store back.
+    /// The config that a node has suggested for reclaiming ownership of the bucket.
     pub(crate) takeover: Option<String>,
     pub(crate) programs: &'a Programs,
     pub(crate) root: PathBuf,
     started_clients: u32,
 }
 
-/// Returns the topics of the load with their numbers of partitions.
+/// Returns the workload's topics with their partition counts.
 pub(crate) fn topics() -> Vec<(String, i32)> {
     TOPICS.iter().map(|topic| (topic.name.to_owned(), topic.partitions)).collect()
 }
 
-/// Returns the place of the machine whose process the controller takes for a broker.
+/// Returns the index of the machine whose process is registered as this broker.
 pub(crate) fn registered(machines: &[Machine], image: &MetadataImage, id: i32) -> Option<usize> {
     let host = &image.cluster.broker(id)?.listeners.first()?.host;
     machines.iter().position(|machine| address_of(machine.host).to_string() == *host)
@@ -97,7 +96,7 @@ impl<'a> World<'a> {
     }
 
     fn spawn(&mut self, host: Host, path: &Path, directory: PathBuf, arguments: Vec<String>, max_open_files: u64) -> Result<ProcessId> {
-        // The level is the same whether or not anybody reads the log, because writing it takes turns.
+        // Use the same level whether or not logs are shown, because logging affects scheduling.
         let level = self.programs.tells.clone().filter(|filter| !filter.is_empty()).unwrap_or_else(|| "info".to_owned());
         let variables = [
             ("RUST_LOG", &*level),
@@ -135,7 +134,7 @@ impl<'a> World<'a> {
         servers(&hosts, BROKER_PORT)
     }
 
-    /// Returns the places of a machine's disks that have a fault now.
+    /// Returns the indexes of a machine's disks that have a fault now.
     pub(crate) fn bad_disks(&self, index: usize) -> BTreeSet<usize> {
         let machine = &self.machines[index];
         let is_bad = |place: &usize| self.kernel.disks[machine.disks[*place]].health != Health::Good;
@@ -314,7 +313,7 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Shows the witness and the ambushes a request that the store has carried out.
+    /// Passes an executed object store request to the invariant checker and the fault triggers.
     fn show_exchange(&mut self, Exchange { from, operation, keys, ailment, status }: Exchange) {
         let ill = ailment.map_or(String::new(), |ailment| format!(", {ailment:?}"));
         self.tell("store", &format!("{operation:?} {} from node {from}: {status:?}{ill}", keys.join(" ")));
@@ -364,7 +363,7 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Shows the witness a file that a node has changed.
+    /// Passes a node's file change to the invariant checker.
     fn show_change(&mut self, index: usize, operation: FileOperation, path: &Path) -> Result<()> {
         let machine = &self.machines[index];
         let Some(node) = machine.node() else { return Ok(()) };
@@ -408,7 +407,7 @@ impl<'a> World<'a> {
         let role = self.clients.iter().find(|client| client.process == Some(process)).map(|client| client.role);
         let index = self.machine_of(process);
         let who = index.map(|index| format!("node {}", self.machines[index].host)).or(role.map(|role| format!("{role:?}")));
-        // The node's own time stamp says the same as the history's.
+        // Strip the node's timestamp, which duplicates the simulator's.
         self.tell(who.as_deref().unwrap_or("tool"), line.split_once("Z ").filter(|_| line.starts_with("20")).map_or(&line, |it| it.1));
         require!(!line.contains("panicked at"), "nothing_panics", "{}: {line}", who.unwrap_or_default());
         index.filter(|_| line.contains(REBUILD_BEGINS)).into_iter().for_each(|index| self.begins(index, Work::Rebuild));

@@ -1,4 +1,4 @@
-//! Passwords and tokens from commands: who may name one, how often it runs, and what a failure shows.
+//! Tests of credential commands: who may set one, how often it runs, and what a failure shows.
 
 use ottla::client::{Admin, ClientConfig, ClientKind};
 use ottla::security::allow_commands;
@@ -49,7 +49,7 @@ async fn one_run_serves_all_connections_and_leaves_the_input_to_the_producer() {
     assert_eq!(succeeds(node.tool("SASL_SSL", &script.login("SCRAM-SHA-512"), consumer)).await, "one\n");
     assert_eq!(script.runs(), 2);
 
-    // A user who types a passphrase takes longer than a connection may. An agent keeps the pipes open.
+    // Typing a passphrase can exceed the connect timeout, and an agent keeps the pipes open.
     allow_commands();
     let slow = Script::new("sleep 2.5; echo s3cret-a; (while [ -f script ]; do sleep 1; done) &");
     let config = node.config(ClientKind::Admin, "SASL_SSL", &(slow.login("PLAIN") + "\nsocket.connection.setup.timeout.ms=2000"));
@@ -169,7 +169,7 @@ async fn nobody_names_a_command_from_afar() {
     allow_commands();
     let properties = [("sasl.username", "alice".to_owned()), ("listener.name.x.sasl.password.command", script.command())];
     let settings = properties.into_iter().collect::<ottla::security::settings::Settings>().of_listener("X");
-    assert!(SaslClient::of_node(&settings, "X", "PLAIN").expect_err("refused").0.contains("a node runs no command"));
+    assert!(SaslClient::of_node(&settings, "X", "PLAIN").expect_err("refused").0.contains("nodes run no commands"));
 
     let stored = node.write("stored.properties", &format!("command={}", script.command()));
     let providers = "config.providers=f\nconfig.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider";

@@ -1,4 +1,4 @@
-//! Java's system properties about trust, in each variable that reaches Kafka's JVM: obeyed, or refused by name.
+//! Tests that Java's TLS system properties are applied or rejected, in each JVM options variable.
 
 use std::process::Output;
 
@@ -44,7 +44,7 @@ fn what_cannot_be_obeyed_ends_nodes_and_tools_whichever_variable_has_it() {
         assert!(list(&node, "PLAINTEXT", "", variable, &options).status.success(), "without TLS it has no bearing");
     }
     node.write("options", "# -Dcom.redhat.fips=true\n-Docsp.enable=true");
-    assert_refused(&list(&node, "SSL", "", "KAFKA_OPTS", "@options"), "cannot obey -Docsp.enable in KAFKA_OPTS,");
+    assert_refused(&list(&node, "SSL", "", "KAFKA_OPTS", "@options"), "does not support -Docsp.enable in KAFKA_OPTS,");
 }
 
 #[test]

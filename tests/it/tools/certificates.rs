@@ -124,7 +124,7 @@ async fn revoking_a_user_ends_the_certificates_of_all_runs() {
     let before = contents(dir.path());
     assert!(certificates(dir.path(), ". --revoke alice --revoke alcie").await.contains("'alcie' has no certificate"));
     assert_eq!(contents(dir.path()), before);
-    assert!(certificates(dir.path(), ". --revoke alice --revoke admin").await.contains("a former release made certificates for alice"));
+    assert!(certificates(dir.path(), ". --revoke alice --revoke admin").await.contains("an older release issued certificates for alice"));
     certificates(dir.path(), ".").await;
     assert_eq!(listener.reload(&node), Ok(true));
     let verdict = |settings| handshake_in_memory(&ClientTls::new(&settings).expect("usable"), &listener).map(|principal| principal.name);

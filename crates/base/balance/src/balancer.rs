@@ -1,12 +1,12 @@
-//! Carries plans out, a few moves at a time. Each round takes the time and the cluster as it is, and
-//! returns the requests to send and what to tell the operator.
+//! Executes balancing plans, a few moves at a time. Each round takes the time and the cluster
+//! state, and returns the requests to send and the events to report.
 //!
 //! Invariants:
-//! - It asks only for reassignments to as many replicas, for moves between directories, for their
-//!   cancellation, and for elections of preferred leaders. So it never loses a record: a replica is
-//!   dropped only when the new ones are in sync.
-//! - It cancels only its own moves. A new balancer knows them by the marks in their throttles.
-//! - Its timers begin when it first sees something, so a new balancer begins them again.
+//! - It requests only reassignments that keep the replication factor, log directory moves, their
+//!   cancellation, and preferred leader elections. So it never loses a record: a replica is dropped
+//!   only when the new ones are in sync.
+//! - It cancels only its own moves, which it recognizes by the markers in their throttle configs.
+//! - Its timers start when it first observes a condition, so a new balancer restarts them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,25 +21,25 @@ use crate::reasons::{Cause, Hindrance, Measure, Reason, Trouble};
 use crate::rest::Rest;
 use crate::rules::{Mode, Rules, Timers};
 
-/// A partition is copied for the sake of an even load at most once in this time.
+/// The minimum time between two load-balancing moves of the same partition.
 const MOVES_EVERY: Duration = Duration::from_secs(6 * 3600);
-/// A move that gains nothing for this long is reported.
+/// A move that makes no progress for this long is reported as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(600);
-/// The time that a change gets to show in the metadata.
+/// How long to wait for a requested change to appear in the metadata.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The time for which a partition is left alone after its move has failed.
 const BACKOFF: Duration = Duration::from_secs(60);
-/// How long planned moves wait for room or for a replica to catch up, while nothing else moves. A
-/// broker deletes a replica's files a minute after it has left.
+/// How long planned moves wait for disk space or for a replica to catch up, while nothing else
+/// moves. A broker deletes a replica's files a minute after it has left.
 const BLOCKED_FOR: Duration = Duration::from_secs(120);
-/// A plan that is being carried out is made again after this time, or when the brokers change.
+/// A running plan is recomputed after this time, or when the brokers change.
 const PLAN_LIFE: Duration = Duration::from_secs(300);
-/// The same while none of its moves can begin.
+/// A plan none of whose moves can start is recomputed after this time.
 const BLOCKED_PLAN_LIFE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// It has made a new plan of this many moves and bytes.
+    /// A new plan was made, with this many moves and bytes.
     Planned {
         moves: usize,
         bytes: u64,
@@ -47,28 +47,28 @@ pub enum Event {
     Done(Move),
     /// The move was cancelled, or will not begin.
     GivenUp(Move, Cause),
-    /// The move gains nothing. Its brokers must copy more than `needs` bytes a second.
+    /// The move makes no progress. Its brokers must copy more than `needs` bytes per second.
     Stalled {
         name: Name,
         needs: u64,
     },
-    /// It comes once for as long as the hindrance lasts.
+    /// A problem cannot be fixed. Reported once while it lasts.
     Hindered(Hindrance),
 }
 
-/// What to do now.
+/// The requests to send and the events to report after one balancer iteration.
 #[derive(Debug, Default)]
 pub struct Round {
     /// The reassignments to cancel.
     pub cancel: Vec<Name>,
-    /// The moves between directories to cancel, each by sending a broker's replica to where it is.
+    /// The log directory moves to cancel, each by moving the replica to its current directory.
     pub take_back: Vec<(Name, i32, String)>,
-    /// The moves to throttle, to mark and then to begin.
+    /// The moves to start, after setting their throttles with the balancer's marker.
     pub begin: Vec<Move>,
     /// The partitions whose preferred leaders to elect.
     pub elect: Vec<Name>,
     pub events: Vec<Event>,
-    /// Whether somebody else has moves under way, which may rely on the rates of the throttles.
+    /// Whether reassignments by others are in progress, which may rely on the throttle rates.
     pub do_others_move: bool,
 }
 
@@ -76,13 +76,13 @@ pub struct Round {
 struct Running {
     one: Move,
     stage: Stage,
-    /// When it has reached its stage or, while it copies, has last gained.
+    /// When the move entered its stage or, while copying, last made progress.
     since: Duration,
-    /// The bytes that each copy has.
+    /// The bytes copied so far to each destination.
     copied: Vec<u64>,
     least_lag: u64,
     is_stalled: bool,
-    /// A round has seen it under way.
+    /// Whether the move has been observed in progress.
     was_seen: bool,
     cancelled: Option<Cause>,
 }
@@ -93,28 +93,28 @@ impl Running {
         Running { one, stage: Stage::Copying, since: now, copied, least_lag: u64::MAX, is_stalled: false, was_seen: false, cancelled: None }
     }
 
-    /// Returns whether a person seems to have cancelled it. A broker that lags can make it look so.
+    /// Returns whether an operator seems to have cancelled the move. Stale metadata looks the same.
     fn seems_cancelled(&self) -> bool {
         self.was_seen && self.cancelled.is_none() && self.stage == Stage::Astray(Cause::Changed)
     }
 }
 
-/// What a plan rests on: the losses that are due, why evening pauses, and each broker's obstacle and
-/// whether it has a full volume.
+/// The inputs whose change invalidates a plan: the replica losses due for repair, why balancing is
+/// paused, and for each broker why it is excluded and whether it has a full volume.
 type Basis = (BTreeSet<Reason>, Option<Cause>, Vec<(i32, Option<Cause>, bool)>);
 
 #[derive(Debug, Default)]
 pub struct Balancer {
-    /// `None` if it carries out only the plan that a person has seen.
+    /// `None` if the balancer executes only one plan, which the operator has reviewed.
     timers: Option<Timers>,
     rules: Rules,
     is_leaders_only: bool,
-    /// When each loss is healed.
+    /// When the replicas of each failed broker or disk are due for replacement.
     due_at: BTreeMap<Reason, Duration>,
     skewed_since: BTreeMap<Measure, Duration>,
-    /// The measures that the current plan evens out.
+    /// The metrics that the current plan balances.
     evening: BTreeSet<Measure>,
-    /// What the current plan rests on, and when it was made.
+    /// The current plan's inputs, and when it was made.
     basis: Option<(Basis, Duration)>,
     rest: Option<Rest>,
     clearing: Clearing,
@@ -122,15 +122,15 @@ pub struct Balancer {
     queue: Vec<Move>,
     blocked_since: Option<Duration>,
     running: BTreeMap<Name, Running>,
-    /// The replicas of the moves that have just ended, and how long other metadata counts as old.
+    /// The final replicas of just-ended moves, and until when differing metadata counts as stale.
     ended: BTreeMap<Name, (Vec<i32>, Duration)>,
     resting_until: BTreeMap<Name, Duration>,
     /// The running brokers that had no replica in the last round.
     empty: BTreeSet<i32>,
-    /// The partitions whose move has failed, until when, and whether it replaced a lost replica.
+    /// Partitions whose move failed: when the backoff ends, and whether it was a repair.
     barred_until: BTreeMap<Name, (Duration, bool)>,
     refusing: BTreeSet<(Name, i32)>,
-    /// What the plans leave as it is.
+    /// The problems that the plans cannot fix.
     hindrances: Vec<Hindrance>,
 }
 
@@ -140,8 +140,8 @@ impl Balancer {
         Balancer { timers: Some(timers), is_leaders_only, ..Balancer::default() }
     }
 
-    /// Makes one plan for a person, and returns a balancer that carries out only that. It waits for
-    /// no timer. `resumes` says that an earlier run was interrupted, so evening has begun.
+    /// Makes a one-off plan without waiting for timers, and returns a balancer that executes only
+    /// it. `resumes` means that an interrupted earlier run had already started balancing.
     pub fn once(now: Duration, cluster: &Cluster, is_leaders_only: bool, resumes: bool) -> (Balancer, Plan) {
         let mut balancer = Balancer { is_leaders_only, ..Balancer::default() };
         if !is_leaders_only {
@@ -149,7 +149,7 @@ impl Balancer {
         }
         balancer.adopt(now, cluster);
         let mut scope = balancer.scope(now, cluster);
-        // Traffic is known only from a short sample, so it must be far from even.
+        // Traffic comes from a short sample, so it keeps the higher skew threshold.
         scope.gates.extend([Measure::Bytes, Measure::Replicas].map(|measure| (measure, if resumes { Gate::Open } else { Gate::Near })));
         let mut plan = planner::plan(cluster, &scope);
         balancer.queue.clone_from(&plan.moves);
@@ -157,7 +157,7 @@ impl Balancer {
         (balancer, plan)
     }
 
-    /// Changes what a balancer that makes its own plans may do. A timer that runs keeps its beginning.
+    /// Reconfigures a continuous balancer. Running timers keep their start time.
     pub fn configure(&mut self, timers: Timers, rules: Rules) {
         let before = self.timers.replace(timers).unwrap_or(timers);
         self.due_at.values_mut().for_each(|at| *at = at.saturating_sub(before.heal_after).saturating_add(timers.heal_after));
@@ -177,18 +177,18 @@ impl Balancer {
         self.queue.is_empty() && self.running.is_empty()
     }
 
-    /// Returns whether a volume still has the files of replicas that have left. Another balancer would
-    /// take it for fuller than it is.
+    /// Returns whether files of moved replicas await deletion. A new balancer would overestimate
+    /// the usage of their volume.
     pub fn awaits_deletion(&self) -> bool {
         !self.undeleted.is_empty()
     }
 
-    /// Returns the next time at which a loss is healed.
+    /// Returns when the next lost replicas are due for replacement.
     pub fn next_timer(&self, now: Duration) -> Option<Duration> {
         self.due_at.values().copied().filter(|at| *at > now).min()
     }
 
-    /// Returns each loss that is not healed yet, with the time at which it will be.
+    /// Returns each unrepaired replica loss, with the time at which its repair is due.
     pub fn timers(&self) -> impl Iterator<Item = (Reason, Duration)> {
         self.due_at.iter().map(|(loss, at)| (*loss, *at))
     }
@@ -201,7 +201,7 @@ impl Balancer {
         self.running.get(name).is_some_and(|it| it.is_stalled)
     }
 
-    /// Returns the moves that have begun, with the bytes that each copy has.
+    /// Returns the running moves, with the bytes copied to each destination.
     pub fn running(&self) -> impl Iterator<Item = (&Move, &[u64])> {
         self.running.values().map(|it| (&it.one, it.copied.as_slice()))
     }
@@ -219,7 +219,7 @@ impl Balancer {
         }
     }
 
-    /// Without a pause the next plan could choose the same move, and fail in the same way.
+    /// Backs off after a failed move, or the next plan could repeat it and fail the same way.
     fn bar(&mut self, now: Duration, one: &Move) {
         self.barred_until.insert(one.name.clone(), (now + BACKOFF, one.reason.is_healing()));
     }
@@ -231,14 +231,13 @@ impl Balancer {
         self.basis = None;
     }
 
-    /// Notes that the cluster could not be seen. A broker may have been back meanwhile, so the timers
-    /// begin again.
+    /// Resets the timers after the cluster was unreachable, as a broker may have been back.
     pub fn lose_sight(&mut self) {
         self.due_at.clear();
         self.skewed_since.clear();
     }
 
-    /// `now` is the time since any fixed moment.
+    /// Runs one iteration. `now` is monotonic time from any fixed origin.
     pub fn round(&mut self, now: Duration, cluster: &Cluster) -> Round {
         let mut round = Round::default();
         let losses = cluster.losses();
@@ -246,7 +245,7 @@ impl Balancer {
             self.refusing.clear();
         }
         let has_too_many_down = cluster.has_too_many_down(&losses);
-        // When the network is back, the brokers need time to return.
+        // Reset the timers during a likely network outage, so that brokers get time to rejoin.
         self.due_at.retain(|loss, _| losses.contains(loss) && !has_too_many_down);
         if let Some(timers) = self.timers.filter(|_| !self.is_leaders_only && !has_too_many_down) {
             losses.into_iter().for_each(|loss| _ = self.due_at.entry(loss).or_insert(now.saturating_add(timers.heal_after)));
@@ -276,8 +275,7 @@ impl Balancer {
     }
 
     fn scope(&self, now: Duration, cluster: &Cluster) -> Scope {
-        // A broker that lags still lists the old and the new replicas together. A plan on that would
-        // raise the replication factor.
+        // Stale metadata lists old and new replicas, which would raise the replication factor.
         let is_old = |name: &Name, to: &[i32]| {
             cluster.find(name).map(|at| &cluster.partitions[at]).is_some_and(|it| it.target.is_none() && it.replicas != to)
         };
@@ -305,7 +303,7 @@ impl Balancer {
         }
     }
 
-    /// Looks at each move that has begun.
+    /// Updates the progress of each running move.
     fn follow(&mut self, now: Duration, cluster: &Cluster, may_act: bool, round: &mut Round) {
         let (mut stalled, heals) = (Vec::new(), self.running.values().any(|it| it.stage == Stage::Copying && it.one.reason.is_healing()));
         for (name, mut it) in std::mem::take(&mut self.running) {
@@ -327,7 +325,7 @@ impl Balancer {
                 Stage::Electing if waited > PATIENCE => ended = Some(Cause::NotElected),
                 Stage::Electing => round.elect.extend(may_act.then(|| name.clone())),
                 Stage::Astray(cause) => {
-                    // Only the controller lists reassignments, so another target is not old news.
+                    // The controller lists reassignments, so another target cannot be stale.
                     let is_back = it.cancelled.is_some() && partition.replicas.len() == it.one.from.len();
                     // A broker may be late with a move between its directories.
                     let is_certain = cluster.is_current && partition.replicas != it.one.to;
@@ -369,13 +367,13 @@ impl Balancer {
         round.events.extend(stalled.into_iter().map(|name| Event::Stalled { needs: self.needs(cluster, &name), name }));
     }
 
-    /// Returns why a move must end for the sake of lost replicas: it shares the throttle with their copies,
-    /// or it keeps one in its own partition. `heals` says that such copies are under way.
+    /// Returns why a move must yield to the repair of lost replicas: it shares their throttle, or
+    /// its own partition keeps a lost replica. `heals` means that repairs are running.
     fn gives_way(&self, now: Duration, cluster: &Cluster, at: usize, one: &Move, heals: bool) -> Option<Cause> {
         let partition = &cluster.partitions[at];
         let is_due = |id: &i32| cluster.loss(partition, *id).is_some_and(|loss| self.due_at.get(&loss).is_some_and(|at| *at <= now));
         let is_in_the_way = (heals && one.can_wait()) || one.to.iter().any(is_due);
-        // A copy that takes the place of a lost replica heals, whatever it was planned for.
+        // Any move that replaces a lost replica counts as a repair, whatever its reason.
         let is_healing =
             one.reason.is_healing() || one.from.iter().any(|id| !one.to.contains(id) && cluster.loss(partition, *id).is_some());
         (self.timers.is_some() && self.rules.acts() && is_in_the_way && !is_healing).then_some(Cause::Healing)
@@ -389,14 +387,14 @@ impl Balancer {
         }
         round.events.push(Event::GivenUp(one, cause));
         self.basis = None;
-        // A person who cancels a move does not want the next ones either.
+        // An operator who cancels a move does not want the rest of the plan either.
         if cause == Cause::Changed {
             round.events.extend(self.queue.drain(..).map(|one| Event::GivenUp(one, Cause::Stopped)));
             self.skewed_since.clear();
         }
     }
 
-    /// Returns the rate at which producers write to the copies that share a throttle with this one.
+    /// Returns the total produce rate of the moves that share a throttle with this one.
     fn needs(&self, cluster: &Cluster, name: &Name) -> u64 {
         let (mut rates, mut own) = (BTreeMap::<(i32, bool), u64>::new(), Vec::new());
         for it in self.running.values().filter(|it| it.stage == Stage::Copying) {
@@ -418,7 +416,7 @@ impl Balancer {
         let basis = (scope.due.clone(), layout.pause, layout.nodes.iter().map(|it| (it.id, it.obstacle, is_full(&it.volumes))).collect());
         let life = if self.blocked_since.is_some() { BLOCKED_PLAN_LIFE } else { PLAN_LIFE };
         let is_fresh = self.basis.as_ref().is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < life);
-        // Nothing else takes a move off a plan that is only advice.
+        // In advisory mode, this check is the only way that a move leaves the plan.
         let is_outdated = |one: &Move| layout.cluster.find(&one.name).is_none_or(|at| layout.cluster.partitions[at].replicas != one.from);
         if is_fresh && !self.is_idle() && (self.rules.acts() || !self.queue.iter().any(is_outdated)) {
             return;
@@ -430,7 +428,7 @@ impl Balancer {
         let present = Rest::of(layout);
         self.rest = self.rest.take().filter(|rest| layout.pause.is_none() && rest.lasts(&present));
         let is_at_rest = self.rest.is_some();
-        // The number of leaders does not waver.
+        // Leader counts do not fluctuate, so they are checked even when converged.
         scope.gates.retain(|measure, _| !is_at_rest || *measure == Measure::Leaders);
         scope.gates.extend(self.evening.iter().map(|measure| (*measure, Gate::Open)));
         let mut plan = planner::plan(layout.cluster, &scope);
@@ -450,7 +448,7 @@ impl Balancer {
             };
         }
         if !early.is_empty() {
-            // Whatever is evened out changes the leaders, so they go with it.
+            // Balancing any metric changes leaders, so rebalance the leaders too.
             scope.gates.retain(|measure, _| due.contains(measure) || (*measure == Measure::Leaders && !due.is_empty()));
             plan = planner::plan(layout.cluster, &scope);
             early.retain(|measure| !plan.evened.contains(measure));
@@ -463,7 +461,7 @@ impl Balancer {
         let is_among = |all: &[Hindrance], it: &Hindrance| all.iter().any(|other| (other.trouble, other.cause) == (it.trouble, it.cause));
         let mut told = std::mem::take(&mut self.hindrances);
         round.events.extend(hindrances.iter().filter(|it| !is_among(&told, it)).cloned().map(Event::Hindered));
-        // A skew that was not looked for is still there.
+        // Keep reporting skews that were not re-evaluated in this round.
         told.retain(|it| is_at_rest && !it.trouble.is_serious() && it.cause != Cause::Waiting && !is_among(&hindrances, it));
         self.hindrances = [hindrances, told].concat();
         if !plan.moves.is_empty() && plan.moves != self.queue {
@@ -473,10 +471,10 @@ impl Balancer {
         self.queue = plan.moves;
     }
 
-    /// Begins the planned moves that may begin, in their order.
+    /// Starts the planned moves that are ready, in order.
     fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut Round) {
         let cluster = layout.cluster;
-        // Healing waits only for other healing, and evening waits for all of it.
+        // Repairs compete for slots only with other repairs. Balancing moves wait for all repairs.
         let (mut all, mut healing) = (Seats::new(self.rules.max_moves), Seats::new(self.rules.max_moves));
         let mut seat = |one: &Move, partition: Option<&Partition>, must: bool| {
             let (leader, size) = (partition.and_then(|it| it.leader), partition.filter(|it| cluster.is_sized(it)).map(|it| it.size));

@@ -1,6 +1,6 @@
-//! When a load counts as even, and when a skew is worth mending.
+//! The thresholds at which load counts as balanced, and at which skew is worth fixing.
 //!
-//! Evening begins far from the mean and ends near it, so a load that wavers moves nothing.
+//! Hysteresis: balancing starts far from the mean and stops near it, so noise causes no moves.
 
 use std::collections::BTreeSet;
 
@@ -12,21 +12,21 @@ pub(crate) const ONE: i64 = 1000;
 /// A partition of at most this many bytes is as good as empty.
 pub(crate) const TINY: i64 = 64 << 10;
 
-/// The skew at which evening begins.
+/// The deviation from the mean load at which balancing starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Gate {
     #[default]
     Shut,
-    /// At 20 % from the mean.
+    /// Start at 20 % from the mean.
     Far,
-    /// At 10 %, for a person who has asked.
+    /// Start at 10 %, for a rebalance that an operator requested.
     Near,
-    /// It has begun, and goes on until the load is even.
+    /// Balancing has started, and continues until the load is even.
     Open,
 }
 
 impl Gate {
-    /// Returns the least skew that matters, whatever the mean is.
+    /// Returns the minimum absolute skew that counts, regardless of the mean.
     fn floor(self, measure: Measure) -> i64 {
         match (measure, self) {
             (Measure::Leaders | Measure::Replicas, Gate::Far) => 3 * ONE / 2,
@@ -44,9 +44,9 @@ impl Gate {
         (load - mean).abs() > (mean / self.part()).max(self.floor(measure))
     }
 
-    /// Returns whether a broker is skewed, and a plan brings it so much nearer to the mean that
-    /// chance cannot explain it. Large partitions can keep a cluster skewed for ever, and without
-    /// this each change of their size would move some small ones.
+    /// Returns whether a broker is skewed and a plan improves it by more than noise. Otherwise,
+    /// where large partitions cause permanent skew, each change of their size would move small
+    /// ones.
     pub(crate) fn is_worth(self, measure: Measure, mean: i64, before: i64, after: i64) -> bool {
         let gain = (before - mean).abs() - (after - mean).abs();
         self.is_skewed(measure, mean, before) && gain >= (mean.max(before) / self.part() / 2).max(self.floor(measure))
@@ -75,8 +75,8 @@ impl Band {
         fuller - emptier > self.high - self.mean && (fuller > self.high || emptier < self.low)
     }
 
-    /// Lets the emptiest broker take from the fullest one that can give, until no pair is uneven or
-    /// can do anything. `act` gets both brokers and their gap, and returns the weight that it has moved.
+    /// Repeatedly moves load from the most to the least loaded broker, until no uneven pair can
+    /// improve. `act` gets both brokers and their difference, and returns the weight moved.
     pub(crate) fn pair_off(&self, mut loads: BTreeSet<(i64, usize)>, mut act: impl FnMut(usize, usize, i64) -> Option<i64>) {
         while let Some((low, to)) = loads.pop_first() {
             let mut fuller = loads.iter().rev().take_while(|(high, _)| self.is_uneven(*high, low));
@@ -87,20 +87,20 @@ impl Band {
         }
     }
 
-    /// Returns whether two brokers are no less even after this weight has gone from one to the other.
+    /// Returns whether moving this weight leaves the two brokers at least as balanced.
     pub(crate) fn bears(&self, from: i64, to: i64, weight: i64) -> bool {
         let allowed = self.low.min(from).min(to)..=self.high.max(from).max(to);
         allowed.contains(&(from - weight)) && allowed.contains(&(to + weight))
     }
 }
 
-/// Returns the most weight that may cross a gap. Any more would nearly turn the gap around.
+/// Returns the maximum weight to move for a load difference. More would nearly reverse it.
 pub(crate) fn most_of(gap: i64) -> i64 {
     gap / 4 * 3
 }
 
-/// Returns the busy and the quiet partition whose exchange best closes a gap in traffic. Each comes
-/// with its rate. They must differ by more than a rate wavers.
+/// Returns the busy and the quiet partition whose swap best reduces a traffic difference. Each
+/// comes with its rate, and the rates must differ by more than noise.
 pub(crate) fn best_exchange<T: Copy>(busy: &[(i64, T)], quiet: &[(i64, T)], gap: i64, may: impl Fn(T, T) -> bool) -> Option<(i64, T, T)> {
     let mut best: Option<(i64, T, T)> = None;
     for &(high, one) in busy {

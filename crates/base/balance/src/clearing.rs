@@ -1,7 +1,7 @@
-//! Keeps account of the replicas that have left a volume, and whose files are still on it.
+//! Tracks the disk space of moved replicas whose files are not deleted yet.
 //!
-//! A broker deletes them a minute later. A plan that took the volume for as full as it looks would
-//! move more replicas off it, again and again, until the broker is empty.
+//! A broker deletes them a minute later. A planner that trusted the reported usage would keep
+//! moving replicas off the volume until the broker is empty.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::planner::Move;
 use crate::reasons::{Measure, Reason};
 use crate::volume::{self, DiskLimit, Volume};
 
-/// The longest that files are expected to stay after the last move from their broker.
+/// How long after a broker's last outgoing move its old files may remain.
 const STAY: Duration = Duration::from_secs(120);
 
 /// A broker and the first directory of one of its volumes.
@@ -35,7 +35,7 @@ fn other(volume: &Volume) -> u64 {
 }
 
 impl Clearing {
-    /// Notes a move that begins. Only volumes whose free space may decide the next plan matter.
+    /// Records the start of a move, for the volumes whose free space may affect the next plan.
     pub(crate) fn note(&mut self, now: Duration, cluster: &Cluster, at: usize, one: &Move, limit: DiskLimit) {
         for &id in one.from.iter().filter(|id| !one.to.contains(id) || one.copies.iter().any(|it| it.broker == **id)) {
             let volumes = volume::volumes(cluster.directories(id));
@@ -62,7 +62,7 @@ impl Clearing {
             }
             let volumes = volume::volumes(cluster.directories(*id));
             let volume = volumes.iter().find(|(_, directories)| directories[0].path == *path).filter(|_| account.until > now);
-            // What producers write meanwhile belongs to replicas, so it does not disturb this.
+            // Newly produced data counts as replica bytes, so it does not affect this estimate.
             let bytes = volume.map_or(0, |(volume, _)| other(volume).saturating_sub(account.other).min(account.moved));
             if bytes > (account.moved / 50).max(TINY.unsigned_abs()) {
                 left.insert(place.clone(), bytes);

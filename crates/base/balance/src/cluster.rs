@@ -1,4 +1,4 @@
-//! What a plan knows of a cluster. Only the metadata is needed; sizes and rates improve a plan.
+//! The planner's view of a cluster. Only metadata is required; sizes and rates improve a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::reasons::{Cause, Reason};
 
-/// The name of a partition. The partitions of a topic share its text.
+/// A topic name and partition index. The partitions of a topic share the string.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
     pub topic: Arc<str>,
@@ -22,7 +22,7 @@ impl fmt::Display for Name {
 #[derive(Clone, Debug, Default)]
 pub struct Partition {
     pub name: Name,
-    /// Without those that a reassignment is adding. The first one is the preferred leader.
+    /// The replicas, excluding those being added. The first is the preferred leader.
     pub replicas: Vec<i32>,
     /// The replicas at the end of the reassignment under way.
     pub target: Option<Vec<i32>>,
@@ -30,14 +30,14 @@ pub struct Partition {
     pub isr: Vec<i32>,
     /// The replicas that a running broker cannot serve.
     pub offline: Vec<i32>,
-    /// Whether the throttles mark the move under way as the balancer's.
+    /// Whether the throttle configs mark the running reassignment as the balancer's own.
     pub is_marked: bool,
-    /// Why a copy could not be throttled.
+    /// Why a move of this partition cannot be throttled, if so.
     pub unthrottled: Option<Cause>,
     pub min_isr: usize,
-    /// Whether it is left as it is for the sake of an even load.
+    /// Whether the partition is excluded from load balancing.
     pub is_excluded: bool,
-    /// The bytes of the largest replica on a disk. What is only in a bucket does not count.
+    /// The local size of the largest replica in bytes, without data that is only in tiered storage.
     pub size: u64,
     /// The bytes that producers write in a second.
     pub rate: u64,
@@ -47,17 +47,16 @@ pub struct Partition {
 pub struct Broker {
     pub rack: Option<String>,
     pub is_running: bool,
-    /// Whether the metadata says so of all its directories, which counts even if it is silent.
+    /// Whether the metadata marks all its log directories as cordoned, even if it does not respond.
     pub is_cordoned: bool,
-    /// `None` if it has not described them.
+    /// `None` if the broker has not described its log directories.
     pub directories: Option<Vec<Directory>>,
 }
 
-/// A log directory.
 #[derive(Clone, Debug, Default)]
 pub struct Directory {
     pub path: String,
-    /// The total and the usable bytes of its volume. Kafka before 3.3 does not tell them.
+    /// The total and the usable bytes of its volume. Kafka before 3.3 does not report them.
     pub space: Option<(u64, u64)>,
     pub is_offline: bool,
     pub is_cordoned: bool,
@@ -67,7 +66,7 @@ pub struct Directory {
 /// A replica in a log directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Stored {
-    /// Its [`Cluster::position`].
+    /// The partition's index; see [`Cluster::position`].
     pub partition: usize,
     pub size: u64,
     /// Whether it is a copy that will replace the replica in another directory.
@@ -101,7 +100,7 @@ impl Cluster {
         for stored in broker.directories.iter().flatten().flat_map(|directory| &directory.replicas) {
             let partition = &mut self.partitions[stored.partition];
             partition.size = partition.size.max(stored.size);
-            // Metadata that is a moment old calls the replicas of a returning broker offline.
+            // Slightly stale metadata still lists a restarted broker's replicas as offline.
             partition.offline.retain(|other| *other != id);
         }
         self.brokers.insert(id, broker);
@@ -111,7 +110,6 @@ impl Cluster {
         &self.partitions
     }
 
-    /// Sets the rate of each partition.
     pub fn set_rates(&mut self, rate: &dyn Fn(&Name) -> u64) {
         self.partitions.iter_mut().for_each(|it| it.rate = rate(&it.name));
     }
@@ -132,12 +130,12 @@ impl Cluster {
         self.brokers.get(&id).and_then(|broker| broker.directories.as_deref()).unwrap_or_default()
     }
 
-    /// Returns whether a broker has told the size of a partition. Otherwise it looks empty.
+    /// Returns whether any broker has reported the partition's size. Otherwise it looks empty.
     pub(crate) fn is_sized(&self, partition: &Partition) -> bool {
         partition.isr.iter().any(|id| !self.directories(*id).is_empty())
     }
 
-    /// Returns the brokers that describe a directory for new replicas, and have no replica.
+    /// Returns the brokers that have no replicas, but a log directory that accepts them.
     pub(crate) fn empty_brokers(&self) -> BTreeSet<i32> {
         let is_open = |id: &i32| self.directories(*id).iter().any(|it| !it.is_cordoned && !it.is_offline);
         self.brokers.keys().copied().filter(|id| is_open(id) && self.directories(*id).iter().all(|it| it.replicas.is_empty())).collect()
@@ -157,14 +155,14 @@ impl Cluster {
         losses
     }
 
-    /// Returns whether over a third of the brokers are down, which is more often the network than
-    /// the brokers. One that is down and has no replicas is as good as gone, and does not count.
+    /// Returns whether over a third of the brokers are down, which suggests a network failure. Down
+    /// brokers without replicas are not counted.
     pub(crate) fn has_too_many_down(&self, losses: &BTreeSet<Reason>) -> bool {
         let down = losses.iter().filter(|loss| matches!(loss, Reason::BrokerDown(_))).count();
         2 * down > self.brokers.values().filter(|broker| broker.is_running).count()
     }
 
-    /// Returns each copy between two directories: its partition, its broker and its directory.
+    /// Returns the partition, broker and log directory of each future replica.
     pub(crate) fn futures(&self) -> impl Iterator<Item = (usize, i32, &Directory)> {
         let directories = self.brokers.keys().flat_map(|id| self.directories(*id).iter().map(move |it| (*id, it)));
         directories.flat_map(|(id, it)| it.replicas.iter().filter(|stored| stored.is_future).map(move |stored| (stored.partition, id, it)))

@@ -1,4 +1,4 @@
-//! Evens out the volumes of each broker, so that none fills beside an empty one.
+//! Balances disk usage between the volumes of each broker.
 
 use std::cmp::Reverse;
 
@@ -8,7 +8,7 @@ use crate::band::{Gate, TINY};
 use crate::layout::Layout;
 use crate::reasons::{Measure, Reason};
 
-/// The gaps between two volumes at which evening begins and ends, in thousandths of their size.
+/// The usage differences between two volumes at which balancing starts and stops, in per mille.
 const BEGIN: i64 = 200;
 const END: i64 = 50;
 
@@ -18,11 +18,10 @@ pub(crate) fn even(layout: &mut Layout<'_>, gate: Gate) {
     }
 }
 
-/// Moves replicas to the emptiest volume from the fullest one that can give some. Returns whether it
-/// has.
+/// Moves replicas from the fullest possible volume to the emptiest. Returns whether any moved.
 fn even_two(layout: &mut Layout<'_>, node: usize, gate: Gate) -> bool {
     let mut volumes = layout.nodes[node].volumes.clone();
-    // A cordoned directory is emptied only if a person asks for that.
+    // A cordoned directory is drained only on an operator's request.
     volumes.retain(|volume| layout.spaces[*volume].is_open);
     volumes.shared_sort_by_key(|volume| Reverse(layout.spaces[*volume].fullness()));
     let Some(to) = volumes.pop() else { return false };

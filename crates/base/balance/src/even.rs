@@ -1,9 +1,9 @@
-//! Evens out the bytes, the traffic or the number of replicas, by moving replicas between brokers.
+//! Balances bytes, traffic or replica counts by moving replicas between brokers.
 //!
-//! It aims at the edge of the band and not at the mean, and first makes the moves that help both
-//! brokers. So it copies little more than the least that would do.
+//! It aims for the edge of the tolerance band rather than the mean, and prefers moves that help
+//! both brokers, so it copies little more than the minimum.
 //!
-//! Invariant: traffic never makes bytes less even, and the number of replicas neither of them.
+//! Invariant: balancing traffic never unbalances bytes, and balancing counts unbalances neither.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,22 +13,21 @@ use crate::band::{Band, TINY, best_exchange, most_of};
 use crate::layout::Layout;
 use crate::reasons::{Cause, Measure, Reason};
 
-/// How many replicas of a broker are considered for one exchange, and how many are looked at to
-/// find them.
+/// The maximum number of swap candidates per broker, and of replicas scanned to find them.
 const CANDIDATES: usize = 24;
 const LOOKS: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// From above the band to below it.
+    /// Move from an overloaded broker to an underloaded one.
     Both,
-    /// From above the band, or to below it.
+    /// Move from an overloaded broker, or to an underloaded one.
     One,
-    /// The lightest replica that is left, even if it goes beyond the edge.
+    /// Move the lightest remaining replica, even if that overshoots the tolerance band.
     Beyond,
 }
 
-/// A replica that may move. It has its own copy of the size, because most are only passed over.
+/// A replica that may move. Its size is cached here, because most are only scanned and skipped.
 #[derive(Clone, Copy)]
 struct Item {
     at: usize,
@@ -41,13 +40,13 @@ struct Evening {
     band: Band,
     bytes: Band,
     traffic: Band,
-    /// The replicas of each broker, in the order in which they are offered.
+    /// Each broker's candidate replicas, in the order in which they are tried.
     shelves: Vec<Vec<Item>>,
     /// Whether a broker has any replica that may go to a rack.
     reaches: BTreeMap<(usize, Option<usize>), bool>,
 }
 
-/// Returns whether moving this partition is a way to even out the measure.
+/// Returns whether moving this partition can help to balance the metric.
 fn counts(layout: &Layout<'_>, at: usize, measure: Measure) -> bool {
     match measure {
         Measure::Traffic => layout.parts[at].rate > 0,
@@ -89,7 +88,7 @@ pub(crate) fn even(layout: &mut Layout<'_>, measure: Measure) {
     let (bytes, traffic) = (layout.band(Measure::Bytes), layout.band(Measure::Traffic));
     let mut evening = Evening { measure, band, bytes, traffic, shelves, reaches: BTreeMap::new() };
     for step in [Step::Both, Step::One, Step::Beyond] {
-        // A pair of brokers goes down the shelf only once, which keeps the cost linear.
+        // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors = BTreeMap::new();
         by_pairs(layout, measure, |layout, from, to| evening.give(layout, from, to, step, cursors.entry((from, to)).or_default()));
     }
@@ -104,7 +103,7 @@ fn by_pairs(layout: &mut Layout<'_>, measure: Measure, mut act: impl FnMut(&mut 
 }
 
 impl Evening {
-    /// Returns the most weight that a step may move.
+    /// Returns the maximum weight that a step may move.
     fn limit(&self, step: Step, high: i64, low: i64) -> i64 {
         let (excess, lack) = (high - self.band.high, self.band.low - low);
         match step {
@@ -158,8 +157,7 @@ impl Evening {
     }
 }
 
-/// Exchanges busy replicas for quiet ones of about their size, where one move alone would make the
-/// bytes uneven.
+/// Swaps busy replicas with quiet ones of similar size, where one move would unbalance bytes.
 fn exchange(layout: &mut Layout<'_>, bytes: Band) {
     let mut shelves = shelves(layout, Measure::Traffic, |at| layout.parts[at].rate > 0 || layout.parts[at].size > layout.small);
     shelves.iter_mut().for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
@@ -186,8 +184,8 @@ fn exchange(layout: &mut Layout<'_>, bytes: Band) {
     });
 }
 
-/// Returns what keeps most weight from going from the fullest broker to the emptiest, and the
-/// partitions to which that applies.
+/// Returns the main cause that blocks moves from the most to the least loaded broker, and the
+/// affected partitions.
 pub(crate) fn obstacle(layout: &Layout<'_>, measure: Measure) -> Option<(Cause, Vec<usize>)> {
     let load = |node: &usize| layout.load_of(*node, measure);
     let (from, to) = (layout.peers().max_by_key(load)?, layout.peers().min_by_key(load)?);

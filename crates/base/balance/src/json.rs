@@ -1,4 +1,4 @@
-//! Moves and hindrances as programs see them, in the output of the tools and in the controller's status.
+//! The JSON form of moves and unresolved problems, for tool output and the controller's status.
 
 use serde_json::{Value, json};
 

@@ -1,8 +1,7 @@
-//! The cluster as it will be after the moves under way and those planned so far, and the rules that
-//! every move obeys.
+//! The projected replica placement after all running and planned moves, and the move constraints.
 //!
-//! Brokers, volumes and partitions go by their positions. A replica is the position of its volume.
-//! Each broker has one more volume, at its own position, for replicas whose directory is not known.
+//! Brokers, volumes and partitions are identified by index, and a replica by its volume's index.
+//! Each broker has an extra volume, at its own index, for replicas in an unknown directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -12,34 +11,34 @@ use crate::cluster::{Cluster, Directory, Name};
 use crate::reasons::{Cause, Measure, Reason};
 use crate::volume::{self, DiskLimit};
 
-/// No size or rate counts as larger than this, so that sums cannot overflow whatever a broker says.
+/// The cap on reported sizes and rates, so that sums cannot overflow.
 const LARGEST: u64 = 1 << 43;
 
-/// What a plan may do.
+/// The constraints on what a plan may change.
 #[derive(Clone, Debug, Default)]
 pub struct Scope {
     /// Whether it may only reorder replicas and elect leaders.
     pub(crate) is_leaders_only: bool,
     pub(crate) disk_limit: DiskLimit,
-    /// The losses that have lasted long enough to be healed.
+    /// The broker and disk failures that have lasted long enough to replace their replicas.
     pub(crate) due: BTreeSet<Reason>,
     pub(crate) gates: BTreeMap<Measure, Gate>,
     /// The partitions that the balancer is moving.
     pub(crate) own: BTreeSet<Name>,
-    /// Those that have moved lately, and are not copied for the sake of an even load.
+    /// Recently moved partitions, which are exempt from load balancing.
     pub(crate) resting: BTreeSet<Name>,
-    /// Those whose last move has failed a moment ago.
+    /// Partitions that are backing off after a failed move.
     pub(crate) barred: BTreeSet<Name>,
     /// The brokers to which the cluster has refused to move a partition. Others are tried first.
     pub(crate) refusing: BTreeSet<(Name, i32)>,
-    /// The brokers whose relief has begun, and goes on below the mark at which it would begin.
+    /// Brokers on which freeing disk space has started, and continues below the start threshold.
     pub(crate) relieving: BTreeSet<i32>,
     /// The bytes of replicas that have left, and that are not deleted yet, by broker and directory.
     pub(crate) undeleted: BTreeMap<(i32, String), u64>,
 }
 
 impl Scope {
-    /// Returns the scope in which a plan shows what is clearly uneven.
+    /// Returns the scope for a plan that only detects significant skew.
     pub fn of_skew() -> Scope {
         let far = [Measure::LeaderTraffic, Measure::Bytes, Measure::Traffic, Measure::Replicas, Measure::Directories];
         let gates = far.map(|measure| (measure, Gate::Far)).into_iter().chain([(Measure::Leaders, Gate::Open)]);
@@ -55,10 +54,10 @@ impl Scope {
 pub(crate) struct Node {
     pub(crate) id: i32,
     pub(crate) rack: Option<usize>,
-    /// Why it has no share in the load. The brokers without an obstacle are called peers.
+    /// Why the broker is excluded from balancing. Brokers that are not excluded are called peers.
     pub(crate) obstacle: Option<Cause>,
     pub(crate) volumes: Vec<usize>,
-    /// Its bytes, traffic and replicas.
+    /// The broker's bytes, traffic and replica count.
     loads: [i64; 3],
 }
 
@@ -69,24 +68,23 @@ pub(crate) struct Space<'a> {
     /// Zero if it is not known.
     pub(crate) capacity: i64,
     pub(crate) free: i64,
-    /// The part of `free` that moves under way have yet to clear.
+    /// The part of `free` that running moves have not released yet.
     pub(crate) leaving: i64,
     pub(crate) is_open: bool,
 }
 
 impl Space<'_> {
-    /// Returns the bytes that would make it this full.
+    /// Returns how many more bytes fit before the volume is `percent` full.
     pub(crate) fn room(&self, percent: i64) -> i64 {
         if self.capacity == 0 { i64::MAX } else { volume::room(self.capacity, self.free, percent) }
     }
 
-    /// Returns how full it is, in thousandths.
+    /// Returns the volume's usage in per mille.
     pub(crate) fn fullness(&self) -> i64 {
         1000 - (i128::from(self.free) * 1000 / i128::from(self.capacity.max(1))).clamp(-1000, 1000) as i64
     }
 }
 
-/// A partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Part {
     /// Where its replicas begin and end in `slots`.
@@ -94,10 +92,10 @@ pub(crate) struct Part {
     end: usize,
     pub(crate) size: i64,
     pub(crate) rate: i64,
-    /// Why nothing about it may change.
+    /// Why the plan must not change this partition.
     fixed: Option<Cause>,
     pub(crate) out_of_sync: usize,
-    /// Why it is not copied for the sake of an even load.
+    /// Why this partition is exempt from load-balancing moves.
     pub(crate) spared: Option<Cause>,
     pub(crate) copied_for: Option<Reason>,
     pub(crate) reordered_for: Option<Measure>,
@@ -113,11 +111,11 @@ pub(crate) struct Layout<'a> {
     slots: Vec<usize>,
     /// `slots` before the plan.
     origin: Rc<[usize]>,
-    /// A partition of at most this size costs little to move, and evens out the number of replicas.
+    /// The size up to which a partition is cheap to move, and is used to balance replica counts.
     pub(crate) small: i64,
     pub(crate) has_too_many_down: bool,
     pub(crate) do_others_move: bool,
-    /// Why only lost replicas and full volumes are mended.
+    /// Why balancing is paused, so that only lost replicas and full volumes are handled.
     pub(crate) pause: Option<Cause>,
     /// The number of changes so far.
     pub(crate) changes: usize,
@@ -145,7 +143,7 @@ fn nodes_and_spaces(cluster: &Cluster) -> (Vec<Node>, Vec<Space<'_>>) {
         } else if directories.iter().any(|it| it.is_offline) {
             Some(Cause::Failed(id))
         } else {
-            // It may stand in any rack, so no plan could promise a spread.
+            // A broker without a rack could be in any, so rack awareness could not be guaranteed.
             (broker.rack.is_none() && !racks.is_empty()).then_some(Cause::NoRack(id))
         };
         let volumes = if spaces.len() == first { vec![node] } else { (first..spaces.len()).collect() };
@@ -187,7 +185,7 @@ impl<'a> Layout<'a> {
         let mut moving = layout.parts.iter().zip(&cluster.partitions).filter(|(part, _)| part.fixed == Some(Cause::Moving));
         let do_others_move = moving.any(|(_, it)| !scope.own.contains(&it.name));
         layout.do_others_move = do_others_move;
-        // A broker that has not been down for long is probably being restarted, and the next will follow.
+        // A broker that went down only recently suggests a rolling restart.
         let restarting = losses.iter().filter(|loss| !scope.due.contains(loss)).find_map(|loss| match loss {
             Reason::BrokerDown(id) => Some(Cause::Down(*id)),
             _ => None,
@@ -226,7 +224,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Finds the volume of each replica, and books what the moves under way will take and free.
+    /// Finds each replica's volume, and accounts for the space of running moves.
     fn add_directories(&mut self, scope: &Scope) {
         let mut futures = Vec::new();
         for volume in self.nodes.len()..self.spaces.len() {
@@ -272,7 +270,7 @@ impl<'a> Layout<'a> {
         self.spaces[volume].leaving += size;
     }
 
-    /// Returns the position of a broker that the cluster has.
+    /// Returns the index of a broker, which must exist.
     pub(crate) fn node(&self, id: i32) -> usize {
         self.nodes.partition_point(|node| node.id < id)
     }
@@ -367,8 +365,8 @@ impl<'a> Layout<'a> {
         rack == own || self.crowd(at, from, rack) <= self.crowd(at, from, own)
     }
 
-    /// Returns the volume of a broker that takes a replica and is at most this full with it. That is
-    /// the one where the replica is today, or else the emptiest.
+    /// Returns a volume of the broker that stays within `percent` usage with the replica: its
+    /// current volume, or else the emptiest.
     pub(crate) fn volume_for(&self, at: usize, node: usize, percent: i64) -> Option<usize> {
         let takes = |volume: &usize| self.spaces[*volume].is_open && self.spaces[*volume].room(percent) >= self.parts[at].size;
         match self.nodes[node].volumes.as_slice() {
@@ -377,7 +375,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Returns the volume to which a replica can go for the sake of an even load.
+    /// Returns the destination volume for a load-balancing move, if the move is allowed.
     pub(crate) fn way(&self, at: usize, from: usize, to: usize) -> Option<usize> {
         #[cfg(test)]
         crate::tests::count_look();

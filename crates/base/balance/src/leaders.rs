@@ -1,8 +1,7 @@
-//! Evens out the leaders by reordering replicas, which copies nothing.
+//! Balances leaders by reordering replicas, which copies no data.
 //!
-//! The leaders of each topic come first, because its partitions usually have a like load. Then comes
-//! each broker's total, and then its traffic. A later goal takes only steps that cost an earlier one
-//! nothing, so the steps come to an end.
+//! The goals, in order: leaders per topic (whose partitions usually have similar load), leaders per
+//! broker, and leader traffic. A later goal never worsens an earlier one, so this terminates.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -16,7 +15,8 @@ use crate::reasons::{Cause, Measure};
 /// How many partitions of each broker are considered for one exchange.
 const CANDIDATES: usize = 32;
 
-/// The most chains in one call. Each costs a look at all partitions, and only small clusters need any.
+/// The maximum number of leadership transfer chains per call. Each scans all partitions, and only
+/// small clusters need any.
 const CHAINS: usize = 32;
 
 /// Returns whether the plan chooses the partition's leader.
@@ -45,7 +45,7 @@ fn sum(layout: &Layout<'_>, measure: Measure, leader: impl Fn(usize) -> Option<u
     loads
 }
 
-/// Returns the load of each broker as a leader today.
+/// Returns each broker's current leader load.
 pub(crate) fn present_loads(layout: &Layout<'_>, measure: Measure) -> Vec<i64> {
     sum(layout, measure, |at| present(layout, at))
 }
@@ -107,7 +107,7 @@ impl Tally {
         layout.prefer(at, to, measure);
     }
 
-    /// Hands over each leader whose topic or whose broker becomes more even by that.
+    /// Transfers each leadership where that improves the balance of its topic or broker.
     fn settle(&mut self, layout: &mut Layout<'_>) {
         loop {
             let before = layout.changes;
@@ -125,8 +125,8 @@ impl Tally {
         }
     }
 
-    /// Passes one leadership along a chain of brokers, where the first and the last share no
-    /// partition that would do. Returns whether it has found a chain.
+    /// Shifts one leadership through intermediate brokers, when source and destination share no
+    /// suitable partition. Returns whether a chain was found.
     fn chain(&mut self, layout: &mut Layout<'_>) -> bool {
         let band = Band::of(Measure::Leaders, layout.peers().map(|node| self.totals[node] * ONE));
         let is_uneven = |high: i64, low: i64| high - low >= 2 && band.is_uneven(high * ONE, low * ONE);
@@ -139,7 +139,7 @@ impl Tally {
         self.sweep(|tally, at, from| {
             links[from].extend(heirs(layout, at).filter(|to| tally.of_topic[from] > tally.of_topic[*to]).map(|to| (to, at)));
         });
-        // What a fuller broker has reached without success is of no use to an emptier one.
+        // Brokers searched in vain from a more loaded broker need not be searched again.
         let mut is_seen = vec![false; layout.nodes.len()];
         let mut came_by = vec![None; layout.nodes.len()];
         for first in peers {
@@ -199,7 +199,7 @@ pub(crate) fn even_traffic(layout: &mut Layout<'_>) {
         let limit = most_of(gap) + quiet.last().map_or(0, |(rate, _)| *rate);
         let busy = offers.get(&(from, to))?.iter().rev().filter(|(rate, ..)| *rate <= limit);
         let busy: Vec<_> = busy.filter_map(|it| offer(it, from, to)).take(CANDIDATES).collect();
-        // A broker with one leader more can give it away for nothing.
+        // A broker with more leaders can transfer one without taking one in return.
         quiet.extend((tally.totals[from] > tally.totals[to]).then_some((0, None)));
         let found = best_exchange(&busy, &quiet, gap, |one, other| match (one, other) {
             (Some((_, topic, is_spare)), Some((_, other, is_other_spare))) => topic == other || (is_spare && is_other_spare),

@@ -1,8 +1,8 @@
-//! Decides where a cluster's replicas and leaders belong. It has no API: any release may change it.
+//! Plans the placement of a cluster's replicas and leaders. Not public API.
 //!
-//! [`spread`] places the partitions that a person names, as for a drain. [`plan`] finds what is
-//! wrong with a whole [`Cluster`], and the moves that mend it. A [`Balancer`] carries such plans out
-//! in rounds: it takes the time and the cluster, and returns the requests to send.
+//! [`spread`] reassigns given partitions, as for a drain. [`plan`] finds the problems of a whole
+//! [`Cluster`] and the moves that fix them. A [`Balancer`] executes such plans in rounds: it takes
+//! the time and the cluster state, and returns the requests to send.
 //!
 //! Invariant: nothing here reads a clock, a file or a socket, so a tool and a node can share it.
 

@@ -1,7 +1,7 @@
-//! The marks that say who has set a throttle.
+//! Markers in replication throttle configs that identify which tool or controller set them.
 //!
-//! A command may be killed and a controller may fail, so the cluster itself must say whose a throttle
-//! is. Brokers read throttled replicas and rates as numbers, and leading zeros mean nothing to them.
+//! A tool may be killed and a controller may fail, so the owner is stored in the config itself, as
+//! leading zeros, which brokers ignore when they parse the numbers.
 //!
 //! | Who | Partition 7 on broker 3 | Its own rate |
 //! |---|---|---|
@@ -9,26 +9,26 @@
 //! | `rebalance` | `007:3` | `007:03`, and `007:003` for moves between directories |
 //! | The controller | `0007:3`, and `0007:03` for a move between directories | The rate itself begins with `000` |
 
-/// The names of the configs for one side of a copy.
+/// The throttle config names for one side of a move, such as leader or follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Side {
     pub replicas: &'static str,
     pub rate: &'static str,
-    /// What stands before a broker whose rate a command has set.
+    /// The prefix of a broker id that marks the broker's throttle rate as set by a tool.
     pub mark: &'static str,
 }
 
 pub const LEADER: Side = Side { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
 pub const FOLLOWER: Side =
     Side { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate", mark: "0" };
-/// This rate holds for all moves between directories, so the list only keeps the marks.
+/// This rate applies to all log directory moves, so the replica list only stores the markers.
 pub const DIRECTORY: Side = Side { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
 pub const SIDES: [Side; 3] = [LEADER, FOLLOWER, DIRECTORY];
 
 /// The configs of a topic that list its throttled replicas.
 pub const LISTS: [&str; 2] = [LEADER.replicas, FOLLOWER.replicas];
 
-/// What stands before the partition in the entries of each owner.
+/// The prefix of the partition number that marks each owner's throttled-replica entries.
 pub const OF_RESIZING: &str = "0";
 pub const OF_REBALANCING: &str = "00";
 pub const OF_CONTROLLER: &str = "000";
@@ -52,8 +52,7 @@ pub fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-/// Returns whether a list throttles all replicas. No entry can stand beside its `*`, so a move could
-/// not be marked.
+/// Returns whether the throttled replica list is `*`, which cannot be combined with marked entries.
 pub fn is_all(list: &str) -> bool {
     entries(list).any(|entry| entry == "*")
 }

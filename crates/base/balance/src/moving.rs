@@ -1,5 +1,4 @@
-//! Judges one move against the cluster as it is now: whether it may begin, and how it stands once it
-//! has.
+//! Checks a move against the current cluster state: whether it may start, and its progress.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +8,17 @@ use crate::planner::{Destination, Move};
 use crate::reasons::{Cause, Reason};
 use crate::volume::{self, BRIM};
 
-/// The most partitions that move at a time. It keeps the lists of throttled replicas below the limit
-/// for a config's value.
+/// The limit on concurrent moves, which keeps throttled replica lists within the config size.
 const AT_ONCE: usize = 500;
 
-/// A copy of at most `QUICK` bytes takes one seat, and another one this many.
+/// The concurrency slots that a move uses. A move of at most `QUICK` bytes uses only one.
 const SEATS_OF_A_COPY: usize = 20;
 const QUICK: u64 = 1 << 20;
 
 /// A copy is cancelled when its volume is fuller than this, in percent.
 const OVERFLOWING: i64 = 97;
 
-/// The moves that are running, by the brokers that send and receive them.
+/// Limits the number of concurrent moves per sending and receiving broker.
 pub(crate) struct Seats {
     of_broker: usize,
     moves: usize,
@@ -80,7 +78,7 @@ pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Ve
         if let Some(cause @ (Cause::Down(_) | Cause::Cordoned(_))) = node.obstacle {
             return Err(Obstacle::Lasting(cause));
         }
-        // The plan has counted on room that other moves make, and that may not be there yet.
+        // The plan relies on space that other moves may not have freed yet.
         let takes = |volume: &usize| {
             let space = &layout.spaces[*volume];
             let is_meant = directory.as_ref().is_none_or(|path| space.directories.iter().any(|it| it.path == *path && !it.is_cordoned));
@@ -105,14 +103,14 @@ fn returned(cluster: &Cluster, partition: &Partition, one: &Move) -> Option<i32>
     one.lost.iter().copied().find(|id| cluster.loss(partition, *id).is_none())
 }
 
-/// Returns what a broker has of a copy so far.
+/// Returns the partially copied replica on the destination broker.
 fn arrived<'a>(cluster: &'a Cluster, at: usize, one: &Move, copy: &Destination) -> Option<(&'a Directory, &'a Stored)> {
     let is_meant = |it: &&Directory| !one.from.contains(&copy.broker) || copy.directory.as_ref() == Some(&it.path);
     let mut directories = cluster.directories(copy.broker).iter().filter(is_meant);
     directories.find_map(|it| Some((it, it.replicas.iter().find(|stored| stored.partition == at)?)))
 }
 
-/// Returns the bytes that each copy of a move has so far.
+/// Returns the bytes copied so far to each destination of a move.
 pub(crate) fn copied(cluster: &Cluster, at: usize, one: &Move) -> Vec<u64> {
     one.copies.iter().map(|copy| arrived(cluster, at, one, copy).map_or(0, |(_, stored)| stored.size)).collect()
 }
@@ -122,8 +120,8 @@ pub(crate) fn may_cancel(cluster: &Cluster, partition: &Partition) -> bool {
     partition.target.is_some() && partition.isr.iter().any(|id| partition.replicas.contains(id) && cluster.loss(partition, *id).is_none())
 }
 
-/// Returns the directory of each replica that is being copied to another one. A broker ends such a copy
-/// when it is told to move the replica there, unless the directory is cordoned.
+/// Returns the source directory of each log directory move. Moving the replica back there cancels
+/// the move, unless that directory is cordoned.
 pub(crate) fn ways_back(cluster: &Cluster, at: usize, one: &Move) -> Vec<(Name, i32, String)> {
     let shifts = one.copies.iter().filter(|copy| arrived(cluster, at, one, copy).is_some_and(|(_, stored)| stored.is_future));
     let way_back = |copy: &Destination| {
@@ -149,19 +147,18 @@ pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<
         }
     };
     let failed = one.copies.iter().find_map(failure);
-    // A new replica that is in sync is worth more than one that has only returned.
+    // Prefer a new replica that is already in sync over an old one that just came back.
     let has_arrived = partition.isr.iter().any(|id| !partition.replicas.contains(id));
     failed.or_else(|| returned(cluster, partition, one).filter(|_| !has_arrived).map(Cause::Returned))
 }
 
-/// How a move stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Copying,
     /// The replicas are in place, and the preferred one does not lead yet.
     Electing,
     Done,
-    /// It is neither under way nor done. The metadata may only be a moment old.
+    /// The move is neither running nor done, possibly because the metadata is stale.
     Astray(Cause),
 }
 
@@ -186,7 +183,7 @@ pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> Stage {
     if preferred.is_some() && partition.leader != preferred { Stage::Electing } else { Stage::Done }
 }
 
-/// Returns the moves under way that carry the balancer's marks.
+/// Returns the running moves whose throttle configs have the balancer's marker.
 pub(crate) fn marked(cluster: &Cluster) -> BTreeMap<usize, Move> {
     let under_way = |partition: &Partition| {
         let to = partition.target.clone().unwrap_or_else(|| partition.replicas.clone());

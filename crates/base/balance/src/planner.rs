@@ -1,9 +1,9 @@
-//! Makes a plan for a whole cluster: it takes the steps in their order, and lists what has changed.
+//! Plans for a whole cluster: runs the repair and balancing steps, and lists the resulting moves.
 //!
 //! Invariants:
 //! - The steps are repeated until none changes anything, so a second plan has nothing to do.
 //! - A partition keeps its number of replicas, and moves at most once.
-//! - What cannot be mended is named, and does not hold up the rest.
+//! - Problems that cannot be fixed are reported, and do not block the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::layout::{Layout, Scope};
 use crate::reasons::{Cause, Hindrance, Measure, Reason, Trouble};
 use crate::{directories, even, leaders, repair};
 
-/// The most times that the steps are repeated. Few clusters need more than three.
+/// The maximum number of passes over all steps. Few clusters need more than three.
 const PASSES: usize = 16;
 
 /// A change of one partition. If `to` equals `from` and nothing is copied, it is only an election.
@@ -44,7 +44,7 @@ impl Move {
         self.size.saturating_mul(self.copies.len() as u64)
     }
 
-    /// Returns whether it copies only for the sake of an even load.
+    /// Returns whether the move copies data only to balance load.
     pub(crate) fn can_wait(&self) -> bool {
         !self.copies.is_empty() && matches!(self.reason, Reason::Skew(_) | Reason::Resumed)
     }
@@ -83,9 +83,9 @@ pub struct Plan {
     /// The most urgent come first.
     pub moves: Vec<Move>,
     pub hindrances: Vec<Hindrance>,
-    /// The moves under way count as done, also before.
+    /// Each broker's load before and after the plan. Both treat running moves as done.
     pub shares: Vec<Share>,
-    /// The measures that it evens out.
+    /// The metrics that the plan balances.
     pub(crate) evened: BTreeSet<Measure>,
 }
 
@@ -113,7 +113,7 @@ fn skew(layout: &Layout<'_>, measure: Measure, gate: Gate) -> Option<(Vec<i64>, 
     layout.peers().any(|node| gate.is_skewed(measure, mean, loads[node])).then_some((loads, mean))
 }
 
-/// Evens out a measure if its gate is open, or if a trial shows that it is worth it.
+/// Balances a metric if that has already started, or if a dry run shows enough gain.
 fn even_out(layout: &mut Layout<'_>, measure: Measure, gate: &mut Gate) {
     let step = |layout: &mut Layout<'_>| match measure {
         Measure::LeaderTraffic => leaders::even_traffic(layout),
@@ -166,7 +166,7 @@ pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
             let [bytes, traffic, replicas] = &mut gates;
             even_out(layout, Measure::Bytes, bytes);
             even_out(layout, Measure::Traffic, traffic);
-            // A new broker that has got its bytes would otherwise get none of the small topics.
+            // Otherwise a new broker with its share of bytes would get none of the small topics.
             if (*bytes, *replicas) == (Gate::Open, Gate::Far) {
                 *replicas = Gate::Near;
             }
@@ -178,7 +178,7 @@ pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
         for measure in OF_REPLICAS.into_iter().filter(|it| !is_paused && scope.gate(*it) != Gate::Shut) {
             match skew(&layout, measure, Gate::Far).map(|_| even::obstacle(&layout, measure)) {
                 Some(Some((cause, partitions))) => left.extend(partitions.into_iter().map(|at| (Reason::Skew(measure), cause, Some(at)))),
-                // A broker with large partitions rightly has fewer.
+                // A broker with large partitions is expected to have fewer replicas.
                 Some(None) if measure != Measure::Replicas => left.push((Reason::Skew(measure), Cause::NoFit, None)),
                 _ => {}
             }
@@ -214,7 +214,7 @@ pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
     Plan { moves: moves.into_iter().map(|(_, it)| it).collect(), hindrances: hindrances(&layout, left), shares, evened }
 }
 
-/// Returns how a partition differs from what it is today.
+/// Returns the move from a partition's current to its planned state, if they differ.
 fn change(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
     let (partition, part) = (&layout.cluster.partitions[at], &layout.parts[at]);
     let (places, before) = (layout.places(at), layout.places_before(at));

@@ -1,8 +1,8 @@
-//! Why a partition moves, and why something cannot be mended, with the words for both.
+//! The reasons why a partition moves or a problem cannot be fixed, and their messages.
 
 use std::fmt;
 
-/// What can be uneven.
+/// A load metric that the planner balances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Measure {
     Leaders,
@@ -12,7 +12,7 @@ pub enum Measure {
     /// The writes to all replicas of a broker.
     Traffic,
     Replicas,
-    /// The volumes of one broker.
+    /// The disk usage of one broker's volumes.
     Directories,
 }
 
@@ -47,7 +47,7 @@ impl Reason {
         matches!(self, Reason::BrokerDown(_) | Reason::DiskFailed(_))
     }
 
-    /// Returns a name for programs.
+    /// Returns the machine-readable name.
     pub fn kind(self) -> &'static str {
         match self {
             Reason::BrokerDown(_) => "brokerDown",
@@ -115,8 +115,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Returns a name for programs, a clause that follows "because", and the next step. The broker's
-    /// id takes the place of `#`.
+    /// Returns the machine-readable name, a "because" clause, and advice. `#` is the broker id.
     fn words(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Cause::TooManyDown => (
@@ -169,7 +168,7 @@ impl Cause {
         }
     }
 
-    /// Returns a name for programs.
+    /// Returns the machine-readable name.
     pub fn kind(self) -> &'static str {
         self.words().0
     }
@@ -178,8 +177,8 @@ impl Cause {
         Some(self.with_broker(self.words().2)).filter(|advice| !advice.is_empty())
     }
 
-    /// Returns the next step if the balancer is the controller's, which takes no flags and to which only
-    /// ottla's brokers report.
+    /// Returns the advice for the controller's built-in balancer, which has no command-line flags
+    /// and gets reports only from ottla brokers.
     pub fn advice_of_controller(self) -> Option<String> {
         match self {
             Cause::NoRack(_) => Some("set its broker.rack".to_owned()),
@@ -198,19 +197,19 @@ impl fmt::Display for Cause {
     }
 }
 
-/// What a plan leaves as it is.
+/// A problem that a plan leaves unfixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trouble {
-    /// What a move for this reason would mend.
+    /// A move is needed for this reason, but is not possible.
     Unmended(Reason),
-    /// Racks, leaders and load were not looked at.
+    /// Rack, leader and load balancing were skipped.
     Paused,
     /// A broker gets no share of the load.
     LeftOut,
 }
 
 impl Trouble {
-    /// Returns a name for programs.
+    /// Returns the machine-readable name.
     pub fn kind(self) -> &'static str {
         match self {
             Trouble::Unmended(reason) => reason.kind(),
@@ -225,7 +224,7 @@ impl Trouble {
     }
 }
 
-/// One kind of trouble with one cause.
+/// A problem that the plan cannot fix, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hindrance {
     pub trouble: Trouble,

@@ -1,5 +1,5 @@
-//! The steps that protect records: replace lost replicas, relieve full volumes, and restore the
-//! spread over the racks. Each returns what it has to leave as it is.
+//! The planning steps that protect data: replace lost replicas, free space on full volumes, and
+//! restore rack awareness. Each returns the problems that it could not fix.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use crate::layout::{Layout, Scope};
 use crate::reasons::{Cause, Measure, Reason};
 use crate::volume::BRIM;
 
-/// What is not mended, why, and the partition if the cause is about one.
+/// Each unfixed problem, its cause, and the affected partition, if any.
 pub(crate) type Left = Vec<(Reason, Cause, Option<usize>)>;
 
 /// Returns the load by which a broker is chosen for a partition.
@@ -26,8 +26,7 @@ pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Left {
     for at in (0..layout.parts.len()).filter(|at| layout.parts[*at].out_of_sync > 0) {
         lost.extend(layout.holders(at).filter_map(|node| Some((at, node, cluster.loss(&cluster.partitions[at], layout.nodes[node].id)?))));
     }
-    // The partitions in most danger get the room first. Then come the large ones, so that the small
-    // ones can fill the gaps.
+    // Partitions with the smallest ISR get space first, then large ones, so small ones fill gaps.
     lost.shared_sort_by_key(|(at, ..)| (cluster.partitions[*at].isr.len(), Reverse(layout.parts[*at].size)));
     let mut left = Left::new();
     for (at, from, reason) in lost {
@@ -44,8 +43,8 @@ pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Left {
     left
 }
 
-/// Returns the best volume for a replica that is needed. Two replicas in one rack, a full volume or a
-/// broker in doubt are all better than one replica too few.
+/// Returns the best volume for replacing a lost replica. A shared rack, a full volume or a suspect
+/// broker are all better than under-replication.
 fn replacement(layout: &Layout<'_>, scope: &Scope, at: usize, from: usize) -> Result<usize, Cause> {
     let partition = &layout.cluster.partitions[at];
     let may_take = |node: &usize| {
@@ -104,7 +103,7 @@ pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
         held.shared_sort_by_key(|at| layout.parts[*at].size);
         let mut obstacle = None;
         for is_local in [true, false] {
-            // The largest that are not too large go first, and then the smallest that is enough.
+            // Move the largest replicas that do not overshoot, then the smallest that suffices.
             for (at, may_exceed) in held.iter().rev().map(|at| (*at, false)).chain(held.iter().map(|at| (*at, true))) {
                 let excess = -layout.spaces[volume].room(layout.disk_limit.relieved());
                 if excess <= 0 || (layout.parts[at].size > excess && !may_exceed) || !layout.places(at).contains(&volume) {

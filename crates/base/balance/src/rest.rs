@@ -1,7 +1,7 @@
-//! Remembers the load at which a balancer has found nothing to even out.
+//! A snapshot of the load at which the balancer converged.
 //!
-//! A plan ends at the very edge of its rules, so a load that wavers keeps showing some move that just
-//! fits. A balancer at rest therefore looks for skew again only when something has really changed.
+//! A plan stops right at its thresholds, so fluctuating load would keep producing marginal moves. A
+//! converged balancer therefore checks for skew again only after a significant change.
 
 use crate::band::TINY;
 use crate::layout::Layout;
@@ -10,11 +10,11 @@ use crate::reasons::{Cause, Measure};
 
 #[derive(Debug)]
 pub(crate) struct Rest {
-    /// Each broker with its rack and its obstacle.
+    /// Each broker's id, its rack, and why it is excluded from balancing.
     brokers: Vec<(i32, Option<usize>, Option<Cause>)>,
     /// The number of partitions that may not be copied.
     barred: usize,
-    /// Each load, with the change that never matters.
+    /// Each load, and the absolute change that is always ignored.
     loads: Vec<(i64, i64)>,
 }
 
@@ -31,7 +31,7 @@ impl Rest {
         Rest { brokers: layout.nodes.iter().map(|it| (it.id, it.rack, it.obstacle)).collect(), barred, loads }
     }
 
-    /// Returns whether the cluster is the same, but for loads that have changed by at most a tenth.
+    /// Returns whether the cluster is unchanged, except for load changes of at most 10 %.
     pub(crate) fn lasts(&self, now: &Rest) -> bool {
         let is_like = |(then, now): (&(i64, i64), &(i64, i64))| (then.0 - now.0).abs() <= then.0 / 10 + then.1;
         (&self.brokers, self.barred, self.loads.len()) == (&now.brokers, now.barred, now.loads.len())

@@ -1,10 +1,10 @@
-//! What an operator allows a balancer that runs all the time.
+//! The operator's settings for the continuous balancer.
 
 use std::time::Duration;
 
 use crate::volume::DiskLimit;
 
-/// How long something must last before a balancer acts on it unasked.
+/// How long a failure or skew must last before the balancer acts on it automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timers {
     pub heal_after: Duration,
@@ -29,13 +29,13 @@ impl Timers {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// It only sees its earlier moves to their end.
+    /// Only finishes the moves that it has already started.
     Off,
-    /// It plans as in `Balance`, but begins nothing.
+    /// Plans as in `Balance`, but starts no moves.
     Advise,
-    /// It replaces lost replicas, relieves full volumes and restores the spread over the racks.
+    /// Replaces lost replicas, frees space on full volumes and restores rack awareness.
     Heal,
-    /// It also evens out the leaders and the load.
+    /// Like `Heal`, and also balances leaders and load.
     Balance,
 }
 
@@ -57,7 +57,7 @@ pub struct Rules {
     pub mode: Mode,
     pub is_paused: bool,
     pub disk_limit: DiskLimit,
-    /// The copies in which a broker takes part at a time.
+    /// The maximum number of concurrent moves per broker.
     pub max_moves: usize,
 }
 
@@ -74,8 +74,8 @@ impl Rules {
     }
 }
 
-/// Splits a list of regular expressions for topics. No topic has a comma in its name, so only
-/// those of a count such as `{1,3}` stay.
+/// Splits a comma-separated list of topic regexes, except inside quantifiers such as `{1,3}`. Topic
+/// names contain no commas.
 pub fn excluded_topics(list: &str) -> Vec<&str> {
     let mut is_in_count = false;
     let parts = list.split(|character| {

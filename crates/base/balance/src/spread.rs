@@ -1,5 +1,4 @@
-//! Finds new brokers for replicas, and copies as few bytes as it can. Pure: the caller brings the
-//! brokers and the sizes.
+//! Reassigns given partitions while copying as little as possible. Does no I/O.
 //!
 //! A replica stays on its broker if that is allowed, and if the partition is spread evenly over the
 //! racks. Otherwise its replacement takes the same position in the list. Among the possible
@@ -26,11 +25,11 @@ pub struct TooFewBrokers<K> {
     pub partition: K,
     pub count: usize,
     pub usable: usize,
-    /// Why another broker cannot.
+    /// Why one of the other brokers cannot hold it.
     pub obstacle: Option<String>,
 }
 
-/// What a broker may get.
+/// Whether a broker may receive replicas and leaders.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
     /// It may get replicas and leaders.
@@ -61,7 +60,7 @@ impl State {
 pub struct Broker {
     pub rack: Option<String>,
     pub state: State,
-    /// The bytes that it can take, or `None` if it does not say.
+    /// The bytes that the broker can accept, or `None` if it does not report its disk space.
     pub room: Option<u64>,
 }
 
@@ -84,7 +83,6 @@ enum Measure {
     Bytes,
 }
 
-/// A partition in the plan.
 struct Partition {
     size: u64,
     measure: Measure,
@@ -115,8 +113,8 @@ impl Load {
     }
 }
 
-/// How much one step may move from a fuller broker to an emptier one. The first rule never takes a
-/// broker past the mean, so no byte has to be made up for. The others deal with large partitions.
+/// How much load one move may shift between two brokers. The first limit never takes a broker past
+/// the mean, so no move has to be compensated. The others handle large partitions.
 #[derive(Clone, Copy)]
 enum Step {
     UpToMean,
@@ -124,18 +122,17 @@ enum Step {
     MostOfGap,
 }
 
-/// The most times that a kind of step goes over the brokers. Later rounds find little.
+/// The maximum number of passes over the brokers per step limit. Later passes gain little.
 const ROUNDS: usize = 8;
 
-/// Brokers whose bytes differ by less than this part of the mean count as even.
+/// Brokers whose bytes differ by less than the mean divided by this count as balanced.
 const TOLERANCE: u64 = 20;
 
 struct Planner {
     loads: BTreeMap<i32, Load>,
 }
 
-/// Returns the new replicas of `partitions`. `others` are the other partitions in the cluster,
-/// which count as load.
+/// Returns the new replicas of `partitions`. The cluster's `others` only count as load.
 pub fn spread<K: Clone + Ord>(
     partitions: &Assignment<K>,
     others: &Assignment<K>,
@@ -223,8 +220,8 @@ impl Planner {
         }
     }
 
-    /// Gives a partition whose load was removed these replicas. A replica that leaves makes no
-    /// room, because it is deleted only after the copies are complete.
+    /// Assigns replicas to a partition and adds its load back. A removed replica frees no space,
+    /// because it is deleted only after the move completes.
     fn settle(&mut self, partition: &mut Partition, replicas: Vec<i32>) {
         for id in replicas.iter().filter(|id| !partition.replicas.contains(id)) {
             if let Some(load) = self.loads.get_mut(id) {
@@ -264,7 +261,7 @@ impl Planner {
         (self.loads.len() - unusable.len(), obstacle)
     }
 
-    /// Returns the best broker for an empty place.
+    /// Returns the best broker for an unfilled position in the replica list.
     fn best(&self, partition: &Partition, places: &[Option<i32>], at: usize) -> Option<i32> {
         let racks: Vec<usize> = places.iter().flatten().filter_map(|id| self.rack(*id)).collect();
         let counts_firsts = at == 0 && partition.measure == Measure::Number;
@@ -342,7 +339,7 @@ impl Planner {
         let mut by_weight: BTreeSet<(u64, i32)> = running.map(|id| (self.weight(id, measure), id)).collect();
         let mean = by_weight.iter().map(|(weight, _)| weight).sum::<u64>() / by_weight.len().max(1) as u64;
         let tolerance = if measure == Measure::Bytes { mean / TOLERANCE } else { 1 };
-        // A pair of brokers goes down the shelf only once, which keeps the cost linear.
+        // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors: BTreeMap<(i32, i32), usize> = BTreeMap::new();
         let mut has_moved = false;
         while let Some((low, to)) = by_weight.pop_first() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::cluster::Name;
 
-/// A rate is the mean over about this time.
+/// The approximate window of the moving average of a produce rate.
 const MEMORY: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
@@ -23,10 +23,10 @@ struct Seen {
 pub struct Meter(BTreeMap<Name, Seen>);
 
 impl Meter {
-    /// Notes that a partition's disk has these offsets in `size` bytes.
+    /// Records a sample of a partition's local offset range and size in bytes.
     pub fn observe(&mut self, now: Duration, name: &Name, offsets: Range<i64>, size: u64) {
         let fresh = Seen { first_at: now, at: now, end: offsets.end, rate: 0.0 };
-        // An end that goes back belongs to a new topic of the same name, or to a log that was cut.
+        // The end offset decreases if the topic was recreated or the log was truncated.
         let Some(seen) = self.0.get_mut(name).filter(|seen| seen.end <= offsets.end) else {
             self.0.insert(name.clone(), fresh);
             return;

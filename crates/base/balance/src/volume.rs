@@ -18,20 +18,19 @@ impl DiskLimit {
         i64::from(self.0)
     }
 
-    /// They leave until it is this full, and arrive only where it stays so.
+    /// The target usage in percent when freeing space, and the limit for incoming replicas.
     pub(crate) fn relieved(self) -> i64 {
         self.full() - 5
     }
 }
 
-/// A replica that is needed may fill a volume this far. The rest is for the records that arrive
-/// meanwhile.
+/// The usage limit in percent for replicas that must be placed. The rest is for new records.
 pub(crate) const BRIM: i64 = 95;
 
-/// Other programs' files make a volume count as smaller, but not below this.
+/// Files of other programs reduce a volume's effective capacity, but not below this many bytes.
 const LEAST_SHARED: u64 = 20 << 30;
 
-/// No volume counts as larger, so that a percentage cannot overflow whatever a broker says.
+/// The cap on reported volume sizes, so that percentages cannot overflow.
 const LARGEST: u64 = 1 << 55;
 
 #[derive(Clone, Copy, Debug)]
@@ -43,8 +42,8 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Returns the space that the broker has or can get. To count the whole volume would bar a
-    /// laptop with 40 GB free on a disk of 1 TB.
+    /// Returns the space that the broker uses or can use. Counting the whole volume would treat a
+    /// laptop with 40 GB free of 1 TB as full.
     pub(crate) fn capacity(&self) -> i64 {
         self.held.saturating_add(self.usable).max(LEAST_SHARED).min(self.total).min(LARGEST) as i64
     }
@@ -53,12 +52,12 @@ impl Volume {
         self.usable.min(LARGEST) as i64
     }
 
-    /// Returns the bytes that it can take for replicas that must go somewhere.
+    /// Returns the bytes available for replicas that must be placed.
     pub fn room(&self) -> u64 {
         self.room_up_to(BRIM).max(0).unsigned_abs()
     }
 
-    /// Returns the bytes that would make it this full. They are negative if it is fuller.
+    /// Returns the bytes left until the volume is `percent` full; negative if it is fuller.
     pub(crate) fn room_up_to(&self, percent: i64) -> i64 {
         room(self.capacity(), self.free(), percent)
     }
@@ -68,8 +67,8 @@ pub(crate) fn room(capacity: i64, free: i64, percent: i64) -> i64 {
     free - capacity * (100 - percent) / 100
 }
 
-/// Groups the directories that are online and tell their space. Those on one volume report the same
-/// numbers. So do two empty disks of one size, which only makes a plan more careful.
+/// Groups online log directories into volumes by equal reported space. Two empty disks of one size
+/// are grouped too, which only makes a plan more conservative.
 pub(crate) fn volumes(directories: &[Directory]) -> Vec<(Volume, Vec<&Directory>)> {
     let mut volumes: Vec<(Volume, Vec<&Directory>)> = Vec::new();
     for directory in directories.iter().filter(|it| !it.is_offline) {

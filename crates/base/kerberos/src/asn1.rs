@@ -1,5 +1,5 @@
-//! Reads and writes the few ASN.1 types that Kerberos messages consist of. A reader returns `None`
-//! for malformed input, and never descends by itself, so input cannot choose the depth of the stack.
+//! Reads and writes the ASN.1 types of Kerberos messages. Readers return `None` for malformed
+//! input, and do not recurse, so input cannot overflow the stack.
 
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ impl<'a> Value<'a> {
         self.content_of(OCTET_STRING)
     }
 
-    /// Reads a string that need not be text, as the salts of Active Directory's computers are not.
+    /// Reads a string as bytes: Active Directory's computer account salts need not be valid text.
     pub(crate) fn raw_string(self) -> Option<&'a [u8]> {
         self.content_of(GENERAL_STRING)
     }

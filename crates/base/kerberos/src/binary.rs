@@ -1,11 +1,10 @@
-//! Reads the big-endian numbers and counted strings of keytabs, ticket caches and DNS, and the
-//! files that hold them.
+//! Reads big-endian integers and length-prefixed strings from keytabs, ticket caches and DNS.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// A cache with a thousand of Active Directory's largest tickets fits.
+/// Large enough for a cache with a thousand of Active Directory's largest tickets.
 pub(crate) const MAX_FILE_BYTES: usize = 64 << 20;
 
 pub(crate) fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
@@ -40,20 +39,20 @@ impl<'a> Cursor<'a> {
         self.take(4)?.try_into().ok().map(u32::from_be_bytes)
     }
 
-    /// Reads bytes that follow their number as 16 bits.
+    /// Reads bytes with a 16-bit length prefix.
     pub(crate) fn counted16(&mut self) -> Option<&'a [u8]> {
         let len = self.u16()?;
         self.take(len.into())
     }
 
-    /// Reads bytes that follow their number as 32 bits.
+    /// Reads bytes with a 32-bit length prefix.
     pub(crate) fn counted32(&mut self) -> Option<&'a [u8]> {
         let len = self.u32()?;
         self.take(len as usize)
     }
 }
 
-/// Returns `bytes` behind their number as 32 bits.
+/// Adds a 32-bit length prefix to `bytes`.
 pub(crate) fn counted32(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
 }

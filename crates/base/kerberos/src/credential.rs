@@ -39,8 +39,8 @@ impl fmt::Debug for Credential {
     }
 }
 
-/// Returns the time for an authenticator. A counter fills the digits below the millisecond, because
-/// some services take two authenticators of one client with the same time for a replay.
+/// Returns a unique authenticator timestamp, with a counter below the millisecond, because some
+/// services treat equal timestamps from one client as a replay.
 pub(crate) fn moment(now_ms: i64) -> Moment {
     static COUNTER: AtomicU32 = AtomicU32::new(0);
     let micros = now_ms.rem_euclid(1000) as u32 * 1000 + COUNTER.fetch_add(1, Ordering::Relaxed) % 1000;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ottla_wire::common::inert;
 
-/// A peer chooses the names in a message, and must not be able to flood a log with them.
+/// Error messages contain peer-supplied names, so they are truncated to prevent log flooding.
 const MAX_CHARS: usize = 1000;
 
 /// One line with the cause and the next step. It holds no key, and a peer's text is escaped.
@@ -18,11 +18,11 @@ pub struct Error {
 /// What a caller may do about an error.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
-    /// It may pass by itself.
+    /// A transient failure, which a retry may resolve.
     Passing,
-    /// Each further attempt counts towards locking the account.
+    /// The password or key is wrong. Each retry counts towards an account lockout.
     WrongSecret,
-    /// The KDC no longer takes the ticket-granting ticket, so a new login may help.
+    /// The KDC no longer accepts the ticket-granting ticket, so a new login may help.
     StaleTicket,
     /// The service may be known under another name or in another realm.
     UnknownService,
@@ -60,7 +60,7 @@ pub(crate) fn clock_skew(peer: &str, ahead_secs: i64) -> Error {
     Error::new(format!("clock skew too great: the clock of {peer} is {secs} seconds {direction} this machine's; set both clocks by NTP"))
 }
 
-/// Returns the beginning of a list, for a message.
+/// Formats the first few items for an error message.
 pub(crate) fn some_of(items: &[String]) -> String {
     match items.split_at_checked(5) {
         _ if items.is_empty() => "nothing".to_owned(),
@@ -69,7 +69,6 @@ pub(crate) fn some_of(items: &[String]) -> String {
     }
 }
 
-/// Asserts that a message has `part` in it.
 #[cfg(test)]
 #[track_caller]
 pub(crate) fn has(text: impl ToString, part: &str) {

@@ -14,8 +14,7 @@ use crate::principal::Principal;
 
 pub(crate) const MAGIC: [u8; 2] = [5, 2];
 
-/// A keytab file. Each use reads it again, as MIT does, so that a key counts from the moment at
-/// which it is added, and no longer than until it is removed.
+/// A keytab file. As in MIT, each use rereads it, so added and removed keys apply immediately.
 #[derive(Debug, Clone)]
 pub struct Keytab {
     path: PathBuf,
@@ -58,7 +57,7 @@ impl Keytab {
     }
 
     /// Returns the usable keys of `principal` or of all, the newest first. There is at least one.
-    /// A name in another case stands in for a missing one, since Active Directory ignores case.
+    /// Falls back to a case-insensitive match, since Active Directory ignores case.
     pub(crate) fn keys(&self, principal: Option<&Principal>) -> Result<Vec<Entry>, Error> {
         let bytes = self.read()?;
         let all = self.parse(&bytes)?;
@@ -87,12 +86,12 @@ impl Keytab {
         Ok(keys)
     }
 
-    /// Returns what a message calls the file.
+    /// Describes the keytab for error messages.
     pub(crate) fn name(&self) -> String {
         format!("the keytab {}", self.path.display())
     }
 
-    /// A failure here or in `parse` may pass: the file is being replaced, or no descriptor is free.
+    /// Errors here and in `parse` are retriable: the file may be mid-replacement, or fds exhausted.
     fn read(&self) -> Result<Vec<u8>, Error> {
         read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::of(Kind::Passing, &format!("cannot read {}: {error}", self.name())))
     }
@@ -119,7 +118,7 @@ fn principals(entries: &[Stored<'_>]) -> Vec<Principal> {
 pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<Stored<'_>>> {
     let mut file = Cursor(bytes.strip_prefix(&MAGIC)?);
     let mut entries = Vec::new();
-    // MIT and Java take a file to which a shell or a store of secrets has added a line end.
+    // Like MIT and Java, tolerate a trailing newline added by a shell or a secret store.
     while !matches!(file.0, [] | b"\n" | b"\r\n") {
         // A negative size marks the hole that a removed entry leaves, and zero the end.
         let size = file.u32()? as i32;

@@ -1,5 +1,4 @@
-//! Kerberos 5 and its GSS-API mechanism, as far as SASL needs them. This crate has no API: any
-//! release may change all of it.
+//! The parts of Kerberos 5 and its GSS-API mechanism that SASL needs. Not public API.
 //!
 //! A client makes a [`Login`] from a [`Config`] and its [`Source`]s, gets a [`Credential`] for a
 //! service, and starts an [`Initiator`] with it. A service hands that token to its [`Acceptor`].

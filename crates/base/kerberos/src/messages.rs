@@ -92,7 +92,7 @@ pub(crate) fn write_name(name: &Principal) -> Vec<u8> {
     write_typed_name(name, 1)
 }
 
-/// MIT's KDC refers to another realm only for a name whose type says that it has a host.
+/// MIT's KDC issues referrals only for names with a host-based name type.
 fn write_service_name(name: &Principal) -> Vec<u8> {
     write_typed_name(name, if name.granted_realm().is_some() { 2 } else { 3 })
 }
@@ -148,14 +148,14 @@ pub(crate) struct Times {
 }
 
 impl Times {
-    /// A ticket and a KDC's reply both have them as fields 5 to 8.
+    /// Reads the times from fields 5 to 8 of a ticket or a KDC reply.
     fn read(fields: &Fields<'_>) -> Option<Times> {
         let start = fields.optional(6, Value::time)?.unwrap_or(fields.get(5)?.time()?);
         Some(Times { start, end: fields.get(7)?.time()?, renew_till: fields.optional(8, Value::time)?.unwrap_or(0) })
     }
 }
 
-/// What only the service can read of a ticket.
+/// The encrypted part of a ticket, which only the service can read.
 #[derive(Clone)]
 pub(crate) struct EncTicketPart {
     pub(crate) flags: u32,
@@ -211,7 +211,7 @@ impl KdcRequest<'_> {
 pub(crate) struct KdcReply {
     pub(crate) padata: Vec<Typed>,
     pub(crate) client: Principal,
-    /// As it came, since the client only passes it on.
+    /// The encoded ticket, which is opaque to the client.
     pub(crate) ticket: Vec<u8>,
     pub(crate) encrypted: Encrypted,
 }
@@ -237,7 +237,7 @@ pub(crate) struct EncKdcReplyPart {
 }
 
 impl EncKdcReplyPart {
-    /// Takes either type for either reply, as RFC 4120 allows and MIT's KDC needs.
+    /// Accepts both the AS and the TGS tag for either reply, as RFC 4120 allows and MIT needs.
     pub(crate) fn read(bytes: &[u8]) -> Option<EncKdcReplyPart> {
         let value = Value::read(bytes)?;
         let fields = value.message(ENC_AS_REP_PART).or_else(|| value.message(ENC_TGS_REP_PART))?;
@@ -297,7 +297,7 @@ impl KrbError {
 
 pub(crate) struct ApRequest {
     pub(crate) options: u32,
-    /// Nothing protects this name: only the key that opens the ticket proves it.
+    /// This name is unauthenticated. Only the key that decrypts the ticket confirms it.
     pub(crate) service: Principal,
     pub(crate) ticket: Encrypted,
     pub(crate) authenticator: Encrypted,

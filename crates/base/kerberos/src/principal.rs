@@ -49,7 +49,7 @@ impl Principal {
         Principal { components: vec![service.to_owned(), instance.to_owned()], realm: realm.to_owned() }
     }
 
-    /// Returns the service of `issuer` whose tickets the KDC of `realm` takes.
+    /// Returns the principal `krbtgt/realm@issuer`.
     pub(crate) fn ticket_granting(realm: &str, issuer: &str) -> Principal {
         Principal::service("krbtgt", realm, issuer)
     }
@@ -70,7 +70,7 @@ impl Principal {
         }
     }
 
-    /// Compares as Active Directory does, which answers in a case of its own choice.
+    /// Compares case-insensitively, because Active Directory may change the case in its replies.
     pub(crate) fn eq_ignore_case(&self, other: &Principal) -> bool {
         self.realm.eq_ignore_ascii_case(&other.realm)
             && self.components.len() == other.components.len()

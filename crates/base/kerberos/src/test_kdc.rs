@@ -1,5 +1,4 @@
-//! A KDC for tests, so that they can log in with cargo alone. It checks secrets but no policy, and
-//! must never serve anything else.
+//! An in-process KDC for tests only. It checks passwords and keys, but enforces no policy.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
@@ -32,7 +31,7 @@ pub struct TestKdc {
 
 pub(crate) struct Realm {
     name: String,
-    /// The version and the key of each.
+    /// The key version and key of each principal.
     pub(crate) accounts: HashMap<Principal, (u32, Key)>,
     pub(crate) clock: Arc<dyn Clock>,
     /// The realm to which it refers for a service that it does not know.
@@ -110,7 +109,7 @@ impl TestKdc {
 }
 
 impl Drop for TestKdc {
-    /// A connection without a request ends the thread, which closes it.
+    /// Stops the KDC's thread by opening a connection without a request.
     fn drop(&mut self) {
         if let Ok(mut stream) = TcpStream::connect(self.address) {
             let _ = stream.write_all(&[0; 4]).and_then(|()| stream.read(&mut [0]));

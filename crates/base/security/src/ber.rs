@@ -1,5 +1,4 @@
-//! Walks through ASN.1 values, which certificates and key stores consist of. Every function returns
-//! `None` for input that is malformed.
+//! A minimal ASN.1 BER reader for certificates and keystores. Malformed input yields `None`.
 
 use x509_parser::asn1_rs::{Any, FromBer};
 

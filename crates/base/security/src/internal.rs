@@ -1,5 +1,4 @@
-//! What ottla's other crates need from this one. It is not part of the API, and may change in any
-//! release.
+//! Internals for ottla's other crates. Not public API; may change in any release.
 
 pub use crate::aws::credentials::AwsCredentials;
 pub use crate::aws::profiles::parse_aws_profiles;
@@ -36,13 +35,12 @@ pub mod http_client {
     pub use crate::http::proxy::{Proxy, Socks};
 }
 
-/// Returns the authorities that have a revocation list, if a listener checks its clients with
-/// `ssl.crl.partial=true`.
+/// Returns the CAs that have a CRL, if the listener verifies clients with `ssl.crl.partial=true`.
 pub fn listed_authorities(tls: &ServerTls) -> Option<ListedAuthorities> {
     Some(tls.trust_with_partial_lists()?.listed_authorities())
 }
 
-/// Returns the quoted name of an authority of `before` whose revoked users the listener lets in.
+/// Returns the quoted name of a CA in `before` whose CRL is gone, so its revoked users get in.
 pub fn lost_list(tls: &ServerTls, before: &ListedAuthorities) -> Option<String> {
     tls.trust_with_partial_lists()?.lost_list(before)
 }
@@ -58,7 +56,7 @@ pub async fn begin_login(client: &SaslClient, host: &str, now_ms: i64) -> Result
     client.begin_at(host, now_ms).await
 }
 
-/// Gets a secret that may be slow to come, before a connection's time limit begins.
+/// Prefetches credentials that may be slow to obtain, before the connection timeout starts.
 pub async fn prepare_login(client: &SaslClient, now_ms: i64) -> Result<(), String> {
     client.prepare(now_ms).await
 }
@@ -68,7 +66,7 @@ pub fn note_refusal(exchange: &ClientExchange) -> bool {
     exchange.note_refusal()
 }
 
-/// Returns whether a client names no mechanism, and has nothing for the default one either.
+/// Returns whether a client sets neither `sasl.mechanism` nor credentials for the default, GSSAPI.
 pub fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
     SaslClient::lacks_mechanism(settings)
 }
@@ -89,7 +87,7 @@ pub fn why_network_is_inert(host: &str, has_networks: bool) -> Option<String> {
     }
 }
 
-/// Reads a small text file in any encoding in which editors save one.
+/// Reads a small text file, detecting its encoding.
 pub fn read_text(path: &std::path::Path) -> Result<String, String> {
     crate::text_file::read(path)
 }

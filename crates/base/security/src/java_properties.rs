@@ -1,5 +1,4 @@
-//! What becomes of Java's system properties about trust. Each is obeyed, or has no bearing here, or
-//! is refused by name wherever TLS is used.
+//! Java's security system properties. Each is applied, irrelevant, or rejected when TLS is used.
 //!
 //! Invariant: a property of Java's security packages that this file does not list is refused,
 //! because to ignore it could admit peers that it would keep out.
@@ -15,9 +14,9 @@ pub(crate) const NAMED_GROUPS: &str = "jdk.tls.namedGroups";
 /// For clients, and for servers.
 pub(crate) const PROTOCOLS: [&str; 2] = ["jdk.tls.client.protocols", "jdk.tls.server.protocols"];
 pub(crate) const CIPHER_SUITES: [&str; 2] = ["jdk.tls.client.cipherSuites", "jdk.tls.server.cipherSuites"];
-/// Each of these asks for revocation lists.
+/// The system properties that enable revocation checking.
 pub(crate) const REVOCATION: [&str; 2] = ["com.sun.net.ssl.checkRevocation", "com.sun.security.enableCRLDP"];
-/// Those that Java uses only for HTTPS, each with Kafka's property of the same meaning.
+/// The system properties that Java uses only for HTTPS, each with its Kafka equivalent.
 pub(crate) const OF_HTTPS: [(&str, &str); 5] = [
     ("https.protocols", "ssl.enabled.protocols"),
     ("https.cipherSuites", "ssl.cipher.suites"),
@@ -32,7 +31,7 @@ pub(crate) const ALLOWED_FILES: &str = "org.apache.kafka.sasl.oauthbearer.allowe
 const ALLOWED_MODULES: &str = "org.apache.kafka.allowed.login.modules";
 const DISALLOWED_MODULES: &str = "org.apache.kafka.disallowed.login.modules";
 
-/// The beginnings of the names that may bear on trust.
+/// The prefixes of system properties that may affect which peers are trusted.
 const PACKAGES: [&str; 15] = [
     "com.ibm.jsse2.",
     "com.redhat.fips",
@@ -51,8 +50,8 @@ const PACKAGES: [&str; 15] = [
     "sun.security.",
 ];
 
-/// The beginnings of the names that keep nobody out who gets in here. They concern Kerberos and
-/// not TLS, Java's own workings, or parts of TLS that ottla never uses.
+/// The prefixes of system properties that are safe to ignore: they concern Kerberos, JVM internals,
+/// or TLS features that ottla never uses.
 const WITHOUT_BEARING: [&str; 28] = [
     "com.sun.security.enableAIAcaIssuers",
     "com.sun.security.onlyCheckRevocationOfEECert",
@@ -84,7 +83,7 @@ const WITHOUT_BEARING: [&str; 28] = [
     "sun.security.ssl.allowUnsafeRenegotiation",
 ];
 
-/// Properties whose other values are refused.
+/// System properties that are accepted only with the listed values.
 const WITH_USUAL_VALUES: [(&str, &[&str]); 7] = [
     ("com.redhat.fips", &["false"]),
     ("javax.net.ssl.keyStoreProvider", &["SUN", "SunJSSE"]),
@@ -104,7 +103,7 @@ pub(crate) fn get(name: &str) -> Result<Option<&'static SystemProperty>, Setting
     Ok(all()?.get(name).filter(|property| !property.value.is_empty()))
 }
 
-/// Refuses the properties about TLS that ottla cannot obey.
+/// Rejects the TLS system properties that ottla cannot apply.
 pub(crate) fn check_for_tls() -> Result<(), SettingError> {
     let obeyed = [JAAS_FILE, TRUSTSTORE, TRUSTSTORE_PASSWORD, NAMED_GROUPS];
     let obeyed = [&obeyed[..], &PROTOCOLS, &CIPHER_SUITES, &REVOCATION, &OF_HTTPS.map(|(name, _)| name)].concat();
@@ -121,7 +120,7 @@ pub(crate) fn check_for_tls() -> Result<(), SettingError> {
         return Ok(());
     }
     let names = refused.join(", ");
-    Err(SettingError(format!("ottla cannot obey {names}, which may decide who is trusted: remove it, and use the ssl.* properties")))
+    Err(SettingError(format!("ottla does not support {names}, which may decide who is trusted: remove it, and use the ssl.* properties")))
 }
 
 /// Checks that the system property `list` allows the value of `key`.

@@ -1,4 +1,4 @@
-//! Encryption, identity and access rules, for brokers and clients alike.
+//! TLS, SASL authentication and ACL authorization, for brokers and clients.
 //!
 //! | Question | Modules |
 //! |---|---|

@@ -4,7 +4,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The addresses that share their first bits with one address.
+/// An IP address range in CIDR notation.
 #[derive(Clone, Copy, Debug)]
 pub struct Network {
     pub(crate) address: IpAddr,
@@ -28,7 +28,7 @@ impl Network {
         if !(0..=128).contains(&bits) {
             return Err(malformed(text, " - prefix length must be between 0 and 128"));
         }
-        // Java takes brackets and a zone, and compares neither.
+        // Java accepts brackets and an IPv6 zone id, and ignores both when matching.
         let bare = address.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(address);
         let bare = bare.split_once('%').filter(|(_, zone)| !zone.is_empty()).map_or(bare, |(bare, _)| bare);
         match bare.parse::<Ipv6Addr>().map_err(|_| malformed(address, ""))?.to_canonical() {

@@ -1,4 +1,4 @@
-//! Random bytes that nobody can predict.
+//! Cryptographically secure random bytes from the operating system.
 
 use ring::rand::{SecureRandom, SystemRandom};
 

@@ -1,4 +1,4 @@
-//! Who a client is.
+//! The authenticated identity of a client.
 
 use std::fmt;
 

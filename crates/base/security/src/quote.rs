@@ -1,9 +1,8 @@
-//! Puts text from the other end of a connection into a message.
+//! Quotes untrusted strings from a peer for use in messages.
 
 const MAX_CHARS: usize = 200;
 
-/// Returns the beginning of `text` in quotes and with escapes, so that it can neither forge a log
-/// line nor flood the log.
+/// Truncates, escapes and quotes `text`, so that it can neither forge nor flood log lines.
 pub(crate) fn quote(text: &str) -> String {
     match text.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{:?}...", &text[..end]),

@@ -1,5 +1,4 @@
-//! Keeps a token or a key that expires, for all connections of a client. The first login that finds
-//! it due renews it.
+//! Caches an expiring token or key for all connections of a client, and renews it on demand.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -7,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// How long a client keeps to its old value after it has failed to get a new one.
+/// How long the old credentials stay in use after a failed renewal before it is retried.
 const RETRY_MS: i64 = 10_000;
 
 /// The longest that a login waits for a new value while the old one is still valid.
@@ -23,7 +22,7 @@ pub struct Lease<T> {
 }
 
 pub struct Renewing<T> {
-    /// What the log calls the value.
+    /// The name of the credential in log messages.
     name: &'static str,
     /// Stays locked during a renewal, so that simultaneous logins share its result.
     held: Mutex<Option<Lease<T>>>,

@@ -18,8 +18,7 @@ impl Secret {
         &self.0
     }
 
-    /// Returns whether `guess` is the secret. The time that this takes does not depend on how much
-    /// of the guess is right.
+    /// Compares `guess` with the secret in constant time.
     pub fn matches(&self, guess: &[u8]) -> bool {
         digest(&SHA256, self.0.as_bytes()).as_ref().ct_eq(digest(&SHA256, guess).as_ref()).into()
     }

@@ -1,7 +1,7 @@
 //! The properties of a client or of one listener, as TLS and SASL read them.
 //!
-//! A listener's properties may have prefixes: `listener.name.x.plain.KEY` counts before
-//! `listener.name.x.KEY`, and that before `KEY`. Sources: `ChannelBuilders`,
+//! A listener's properties may have prefixes: `listener.name.x.plain.KEY` overrides
+//! `listener.name.x.KEY`, which overrides `KEY`. Sources: `ChannelBuilders`,
 //! `AbstractConfig.valuesWithPrefixOverride`.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use ottla_wire::common::config_providers;
 
 use crate::secret::Secret;
 
-/// What is wrong with the properties: one line that names the property and the way out.
+/// An invalid setting: a one-line message that names the property and the fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SettingError(pub String);
@@ -24,7 +24,7 @@ pub struct Settings {
     values: Arc<BTreeMap<String, String>>,
     /// The longest prefix comes first.
     prefixes: Vec<String>,
-    /// The values that came from files by way of config providers, as they were written.
+    /// The unresolved config provider references of the values that came from files.
     references: Arc<BTreeMap<String, String>>,
 }
 
@@ -57,7 +57,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Sets `key` so that it counts before all its other values.
+    /// Sets `key`, overriding its values under all prefixes.
     pub(crate) fn set(&mut self, key: &str, value: impl Into<String>) {
         let name = self.prefixed(key);
         Arc::make_mut(&mut self.values).insert(name, value.into());
@@ -100,7 +100,7 @@ impl Settings {
         self.raw(key).filter(|value| !value.is_empty())
     }
 
-    /// As [`Settings::text`], for a property that only counts with the longest prefix.
+    /// As [`Settings::text`], for a property that is only read with the longest prefix.
     pub fn prefixed_text(&self, key: &str) -> Option<&str> {
         self.text(key).filter(|_| self.name(key) == self.prefixed(key))
     }

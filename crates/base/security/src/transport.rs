@@ -55,8 +55,7 @@ impl AsyncRead for Transport {
     }
 }
 
-/// A connection whose TLS handshake is done. It is boxed, so that a [`Transport`] without TLS stays
-/// small.
+/// An established TLS connection. Boxed, so that a plaintext [`Transport`] stays small.
 #[derive(Debug)]
 pub struct TlsStream(Box<tokio_rustls::TlsStream<ReadAhead>>);
 
@@ -73,8 +72,7 @@ impl TlsStream {
         TlsStream::accept_within(stream, tls, Duration::MAX).await
     }
 
-    /// As [`TlsStream::accept`]. The error is `TimedOut` if the client's first message takes longer
-    /// than `limit`.
+    /// As [`TlsStream::accept`], but fails with `TimedOut` without a ClientHello in `limit`.
     #[doc(hidden)]
     pub async fn accept_within(stream: TcpStream, tls: &ServerTls, limit: Duration) -> Result<TlsStream, (io::Error, TcpStream)> {
         let mut acceptor = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), ReadAhead::new(stream));
@@ -132,8 +130,7 @@ impl Drop for TlsStream {
     }
 }
 
-/// A socket that is read in large pieces while much arrives. By itself, rustls would make a system
-/// call for every 4 KiB.
+/// A socket with read-ahead under load. Otherwise rustls makes a system call for every 4 KiB.
 #[derive(Debug)]
 struct ReadAhead {
     stream: TcpStream,

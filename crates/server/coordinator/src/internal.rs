@@ -1,5 +1,4 @@
-//! What the broker needs from the coordinators. It is not part of the API, and may change in any
-//! release.
+//! Coordinator internals used by the broker. Not public API; may change in any release.
 
 pub use crate::group::committed::{describe_group, list_groups};
 pub use crate::group::streams::describe::{describe_streams_group, update_topology_description};

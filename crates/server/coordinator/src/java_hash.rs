@@ -1,17 +1,14 @@
-//! Java's hash of a string, with which Kafka assigns groups to partitions and breaks ties between
-//! assignors.
+//! Java's string hash, with which Kafka maps groups to partitions and breaks assignor ties.
 
 use ottla_wire::internal::java::hash;
 pub use ottla_wire::internal::java::hash::hash_code;
 
-/// Returns the key's bucket in a Java `HashMap` of the default size, which determines the order of
-/// iteration.
+/// Returns the key's bucket in a default-sized Java `HashMap`, and so its iteration order.
 pub fn bucket(text: &str) -> u32 {
     hash::bucket(text, hash::DEFAULT_CAPACITY) as u32
 }
 
-/// Returns the partition of `__consumer_offsets` (or of another coordinator's topic) that owns
-/// `key`.
+/// Returns the partition of a coordinator topic, such as `__consumer_offsets`, that owns `key`.
 pub fn partition_for(key: &str, partitions: i32) -> i32 {
     // Kafka's Utils.abs returns 0 for the smallest number, which has no positive counterpart.
     hash_code(key).checked_abs().unwrap_or(0) % partitions.max(1)

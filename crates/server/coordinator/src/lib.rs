@@ -1,4 +1,4 @@
-//! Coordinators: state machines whose state is stored in the partitions of an internal topic.
+//! The group, transaction and share coordinators: state machines backed by Kafka's internal topics.
 //!
 //! A coordinator's core is pure. A request returns a response (now, or parked until something else
 //! happens) and records. Records change the state only through `replay`, which is the same code for
@@ -6,10 +6,9 @@
 //! internal topic. It appends the records, and sends a response only when its records are
 //! committed.
 //!
-//! The way of a request: a handler in `broker` calls the runtime, the runtime runs the operation on
-//! the shard, and the records return to `broker` through [`runtime::PartitionWriter`], which
-//! appends them to the partition's log. That trait keeps sockets and files out of this module, and
-//! lets tests run without them.
+//! Request flow: a broker handler calls the runtime, which runs the operation on the shard and
+//! appends its records through [`runtime::PartitionWriter`]. That trait keeps sockets and files out
+//! of this crate and its tests.
 //!
 //! "Committed" means here that all in-sync replicas have the record, as in Kafka. With one replica
 //! that is at once, possibly before the record is synced to disk. In the metadata log a record is

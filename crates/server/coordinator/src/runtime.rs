@@ -79,8 +79,8 @@ pub type EffectsOf<S> = Effects<<S as Shard>::Record, <S as Shard>::AfterCommit,
 pub struct TransactionalProducer {
     pub producer_id: i64,
     pub producer_epoch: i16,
-    /// The log refuses the records unless the transaction is open there, or `guard` belongs to its
-    /// verification.
+    /// If set, the log rejects the records unless the transaction is open there or `guard` matches
+    /// its verification guard.
     pub verify: bool,
     pub guard: Option<u64>,
 }
@@ -133,8 +133,8 @@ pub trait Shard: Send + 'static {
     /// Applies an entry of the log while the shard is loaded.
     fn load(&mut self, entry: LogEntry);
 
-    /// Takes from the shard that serves the partition what reads need and the log does not have,
-    /// such as the cluster's metadata. `self` is its committed copy.
+    /// Copies state that is not in the log, such as cluster metadata, from the live shard `latest`
+    /// into this committed copy.
     #[doc(hidden)]
     fn take_surroundings(&mut self, latest: &Self)
     where
@@ -148,8 +148,7 @@ pub trait Shard: Send + 'static {
     where
         Self: Sized;
 
-    /// Called when this broker no longer leads the partition. Returns the responses to parked
-    /// requests.
+    /// Called when this broker loses leadership. Returns the responses to parked requests.
     fn on_unloaded(&mut self, now: Now) -> EffectsOf<Self>
     where
         Self: Sized;
@@ -231,7 +230,7 @@ pub trait PartitionLoader: Send + Sync + 'static {
         Err(ErrorCode::UnsupportedVersion)
     }
 
-    /// Returns whether this broker has the partition, but no log for it that can be read whole.
+    /// Returns whether this broker hosts the partition but its log is missing or damaged.
     #[doc(hidden)]
     fn lacks_log(&self, partition: i32) -> bool {
         let _ = partition;
@@ -265,8 +264,7 @@ type Operation<S> = Box<dyn FnOnce(&mut S, Now) -> (EffectsOf<S>, Reply) + Send>
 type ParkingOperation<S> = Box<dyn FnOnce(&mut S, Now, WaiterId) -> EffectsOf<S> + Send>;
 
 enum Job<S: Shard> {
-    /// `batchable`: the operation does not read state that the records of an earlier operation in
-    /// the batch would change.
+    /// `batchable`: the operation does not depend on earlier records in the same batch.
     Run {
         operation: Operation<S>,
         batchable: bool,
@@ -284,7 +282,7 @@ enum Job<S: Shard> {
         operation: ParkingOperation<S>,
         answer: oneshot::Sender<Result<S::Parked, ErrorCode>>,
     },
-    /// This broker goes on leading the partition in this epoch.
+    /// This broker remains the partition's leader in this new epoch.
     ContinueInEpoch(i32),
     Unload,
 }
@@ -451,8 +449,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         }
     }
 
-    /// Runs an operation on every shard, without waiting for it. Shards that are still loading run
-    /// it afterwards.
+    /// Queues an operation on every shard without waiting. Loading shards run it once loaded.
     pub fn tell_all(&self, operation: impl Fn(&mut S, Now) -> EffectsOf<S> + Send + Sync + 'static) {
         let operation = Arc::new(operation);
         for handle in self.shards().values() {
@@ -462,8 +459,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         }
     }
 
-    /// Reads the state at the high watermark. If the operation returns `None` for that, it gets the
-    /// answer of [`Runtime::read`].
+    /// Reads at the high watermark, falling back to [`Runtime::read`] on a `None` result.
     #[doc(hidden)]
     pub async fn read_committed<T: Send + 'static>(
         &self,

@@ -13,7 +13,7 @@ use std::hash::Hash;
 pub struct Now {
     /// Milliseconds since 1970, for timestamps in records.
     pub wall_ms: i64,
-    /// Milliseconds that never go back, for deadlines.
+    /// Monotonic milliseconds, for deadlines.
     pub monotonic_ms: u64,
 }
 

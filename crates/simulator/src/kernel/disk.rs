@@ -1,13 +1,12 @@
 //! A disk that can lose its power, fill up, turn read-only, fail and hang.
 //!
-//! The files are real, and show what a running program sees. Beside them the disk remembers what
-//! was synced: the names in each directory, and the content of each file that has changed since.
-//! A power cut keeps a random part of the rest. Of a file's changes it keeps all, none, the part
-//! before some position, or some sectors. It keeps names in any order, except that a change of a
-//! name needs the earlier changes of that name.
+//! The files are real. The disk also tracks what was synced: each directory's entries, and the old
+//! content of each file changed since. A power cut keeps a random part of the unsynced data: all,
+//! none, a prefix or some sectors of a file's changes, and any directory changes, as long as those
+//! to the same name stay in order.
 //!
-//! Invariant: synced content under synced names survives, and nothing else is sure to. Nothing
-//! reaches the disk by itself, however long it waits.
+//! Invariant: only synced content under synced directory entries is guaranteed to survive. There is
+//! no background writeback.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsString;
@@ -18,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_wire::common::random::Random;
 
-/// The number of bytes that reach a disk together.
+/// The size of an atomic disk write, in bytes.
 const SECTOR: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,26 +35,25 @@ pub(crate) enum Health {
 /// The number of a file or directory. The root has 0.
 pub(super) type Inode = usize;
 
-/// A name in a directory.
 type Name = (Inode, OsString);
 
 enum Content {
-    /// The names that are synced.
+    /// The directory's synced entries.
     Directory(BTreeMap<OsString, Inode>),
-    /// A second name of the real file, and its content at the last sync if it has changed since. The
-    /// name outlasts a removal as a descriptor would, of which there are too few for a history.
+    /// A hard link to the real file, and its last synced content if it has changed since. The link
+    /// survives an unlink like an open descriptor, but a run would exhaust descriptors.
     File { real: PathBuf, synced: Option<Vec<u8>> },
 }
 
 struct Node {
     content: Content,
     modified_ns: u64,
-    /// The moment of the last write, and of the beginning of the last sync that has ended.
+    /// The logical times of the last write, and of the start of the last completed sync.
     written_at: u64,
     synced_at: u64,
 }
 
-/// What one operation did to names. It reaches the disk whole or not at all.
+/// The directory entry changes of one operation, which are persisted atomically.
 struct Change {
     at: u64,
     names: Vec<(Name, Option<Inode>)>,
@@ -77,7 +75,7 @@ pub(crate) struct Disk {
     nodes: Vec<Node>,
     by_real_inode: HashMap<u64, Inode>,
     unsynced: Vec<Change>,
-    /// Counts operations, and so orders them.
+    /// A logical clock that orders disk operations.
     moment: u64,
 }
 
@@ -215,7 +213,7 @@ impl Disk {
         }
     }
 
-    /// Stores the chosen changes of names, and the earlier ones on which they rest.
+    /// Persists the chosen directory changes, and the earlier ones that they depend on.
     fn store_names(&mut self, mut is_chosen: impl FnMut(&Change) -> bool) {
         let mut needed: BTreeSet<Name> = BTreeSet::new();
         let mut stored = Vec::new();
@@ -240,7 +238,7 @@ impl Disk {
 
     /// Loses a random part of what was not synced. No process may have the disk open.
     pub(super) fn cut_power(&mut self, random: &mut Random) -> io::Result<()> {
-        // A journaling file system usually has the names before the content.
+        // A journaling file system usually persists directory entries before file content.
         let names_kept_of_4 = [0, 2, 3, 4, 4][random.below(5) as usize];
         let loses_all_content = random.one_in(3);
         self.store_names(|_| random.below(4) < names_kept_of_4);
@@ -302,7 +300,7 @@ impl Disk {
     }
 }
 
-/// Returns a content between the synced one and the written one.
+/// Simulates a torn write: returns a mix of the synced and the unsynced content.
 fn torn(synced: &[u8], mut written: Vec<u8>, random: &mut Random) -> Vec<u8> {
     match random.below(4) {
         0 => synced.to_vec(),
@@ -355,7 +353,7 @@ mod tests {
         disk.renamed(&from, &to).expect("noted");
     }
 
-    /// Returns all that a power cut after `work` can leave.
+    /// Returns every disk state that a power cut after `work` can leave.
     fn outcomes(work: impl Fn(&mut Disk)) -> Vec<String> {
         let outcome = |seed| {
             let folder = tempfile::tempdir().expect("a directory");

@@ -40,10 +40,9 @@ pub(crate) const WALL_LEAD_NS: u64 = 1_767_225_600 * SECOND;
 pub(crate) const FSTAB: &str = "/etc/fstab";
 pub(crate) const MOUNTINFO: &str = "/proc/self/mountinfo";
 
-/// The files in which the hosts differ. A program finds them below its working directory.
+/// Per-host system files. Access to them is redirected into the program's working directory.
 const HOST_FILES: [&str; 2] = [FSTAB, MOUNTINFO];
 
-/// How a process has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Exit(i32),
@@ -103,9 +102,9 @@ pub(crate) struct Kernel {
     processes: BTreeMap<ProcessId, Process>,
     started: usize,
     socket_owners: BTreeMap<SocketId, ProcessId>,
-    /// The thread that ran last, by its process and its place there.
+    /// The process and index of the thread that ran last.
     current: (ProcessId, usize),
-    /// That thread has just done something that others can notice.
+    /// Whether the current thread has just done something that other threads can observe.
     has_acted: bool,
     events: VecDeque<Event>,
     random: Random,
@@ -142,7 +141,7 @@ impl Kernel {
         }
     }
 
-    /// Starts a program. A host without power has it again afterwards.
+    /// Starts a program, powering its host on if necessary.
     pub(crate) fn spawn(&mut self, host: Host, program: &Program) -> Result<ProcessId> {
         self.network.powerless.remove(&host);
         let tracee = Tracee::launch(program)?;
@@ -250,7 +249,7 @@ impl Kernel {
         }
     }
 
-    /// Returns the thread whose turn it is: usually the last one, while it can run.
+    /// Picks the next thread to run: usually the previous one, while it is runnable.
     fn choose(&mut self) -> Option<(ProcessId, usize)> {
         let awake = self.processes.get(&self.current.0).filter(|process| !process.is_paused);
         let goes_on = awake.and_then(|process| process.threads.get(self.current.1)).is_some_and(|thread| thread.wait.is_none());
@@ -292,7 +291,7 @@ impl Kernel {
             Stop::Signal(signal) => self.end(id, End::Signal(signal)),
             Stop::Exited => {
                 process.threads.remove(index);
-                // The real kernel has cleared the word on which others wait for this thread.
+                // The real kernel has cleared the futex word that threads joining this one wait on.
                 let memory = process.first_thread;
                 let has_changed = |address, value| memory.read(address).is_ok_and(|word| u32::from_le_bytes(word) != value);
                 process.wake(usize::MAX, |wait| matches!(wait, Wait::Futex { address, value } if has_changed(address, value)));

@@ -74,7 +74,6 @@ impl Socket {
     }
 }
 
-/// An open connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Connection {
     pub(crate) client: SocketId,
@@ -87,16 +86,16 @@ pub(crate) struct Connection {
 pub(crate) struct Network {
     pub(super) sockets: Vec<Socket>,
     listeners: BTreeMap<SocketAddrV4, SocketId>,
-    /// The sockets that have segments under way.
+    /// The sockets with TCP segments in flight.
     sending: BTreeSet<SocketId>,
-    /// The sockets whose readiness may have grown.
+    /// The sockets that may have become ready.
     pub(super) changed: Vec<SocketId>,
     /// Nothing passes from the first host to the second.
     pub(crate) cut: BTreeSet<(Host, Host)>,
     /// A firewall refuses new connections from the first host to the second.
     pub(crate) rejecting: BTreeSet<(Host, Host)>,
     pub(super) powerless: BTreeSet<Host>,
-    /// The host of a server that is not a process.
+    /// The host of the server that runs inside the simulator (the object store).
     served_host: Option<Host>,
     pub(crate) max_latency_ns: u64,
     random: Random,
@@ -192,7 +191,7 @@ impl Network {
         accepted.filter_map(connection).collect()
     }
 
-    /// Connects and sends for a caller that is not a process.
+    /// Opens a connection from the simulator itself and sends `bytes`.
     pub(crate) fn call(&mut self, from: Host, to: SocketAddrV4, bytes: Vec<u8>, now_ns: u64) -> SocketId {
         let id = self.open(from);
         self.connect(id, to, now_ns);
@@ -200,13 +199,13 @@ impl Network {
         id
     }
 
-    /// Returns all that has arrived for such a caller, and whether nothing more will.
+    /// Returns the bytes received on a connection of the simulator, and whether it reached EOF.
     pub(crate) fn received(&mut self, id: SocketId) -> (&[u8], bool) {
         let has_ended = self.sockets[id].has_ended();
         (self.sockets[id].received.make_contiguous(), has_ended)
     }
 
-    /// Listens for a server that is not a process.
+    /// Listens on a port for the server that runs inside the simulator.
     pub(crate) fn serve(&mut self, host: Host, port: u16) {
         let id = self.open(host);
         self.sockets[id].local.set_port(port);
@@ -214,7 +213,7 @@ impl Network {
         self.served_host = Some(host);
     }
 
-    /// Returns whether a socket is that server's end of a connection.
+    /// Returns whether the in-simulator server accepted this socket.
     pub(super) fn is_served(&self, id: SocketId) -> bool {
         self.sockets[id].is_server && Some(self.sockets[id].host) == self.served_host
     }
@@ -223,7 +222,7 @@ impl Network {
         self.sockets[id].remote.map(|remote| remote.ip().octets()[3])
     }
 
-    /// Takes what has arrived for that server, and returns it with whether nothing more will.
+    /// Drains the bytes received by the in-simulator server. Also returns whether it reached EOF.
     pub(crate) fn take_received(&mut self, id: SocketId) -> (Vec<u8>, bool) {
         (std::mem::take(&mut self.sockets[id].received).into(), self.sockets[id].has_ended())
     }
@@ -244,7 +243,7 @@ impl Network {
         self.sockets[id].stalled_until_ns = until_ns;
     }
 
-    /// Breaks a connection, and loses what is under way.
+    /// Resets a connection, dropping the data in flight.
     pub(crate) fn reset(&mut self, connection: Connection) {
         for id in [connection.client, connection.server] {
             self.sockets[id].under_way.clear();
@@ -260,7 +259,7 @@ impl Network {
     }
 
     fn transmit(&mut self, id: SocketId, segment: Segment, now_ns: u64) {
-        // Whole steps let segments arrive together, which saves wake-ups.
+        // Rounding arrival times lets segments arrive together, which saves wake-ups.
         const STEP_NS: u64 = 100_000;
         let arrives_ns = (now_ns + self.random.below(self.max_latency_ns)).next_multiple_of(STEP_NS);
         self.sockets[id].under_way.push_back((arrives_ns, segment));

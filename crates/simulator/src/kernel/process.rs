@@ -27,15 +27,15 @@ pub(super) enum Descriptor {
     Other,
 }
 
-/// What a thread does when it has its next turn.
+/// What a thread does when it is next scheduled.
 pub(super) enum Next {
-    /// It runs on from where it is.
+    /// Resume execution.
     Run,
-    /// It returns this from its system call.
+    /// Return this value from the current system call.
     Return(i64),
-    /// It begins its system call, or tries it again.
+    /// Start or retry the current system call.
     Call,
-    /// It takes the events of `epoll`, even if there are none.
+    /// Return the ready `epoll` events, even if there are none.
     TakeEvents,
     EndSync(DiskId, Sync),
     Handle(Signal),
@@ -59,7 +59,7 @@ pub(super) struct Thread {
     pub(super) wait: Option<(Wait, u64)>,
 }
 
-/// An `epoll` instance. Tokio asks only for edges, so an event is reported once.
+/// An `epoll` instance. Tokio uses only edge-triggered mode, so an event is reported once.
 #[derive(Default)]
 pub(super) struct Poller {
     pub(super) tokens: Vec<(Descriptor, u64)>,
@@ -81,7 +81,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// Ends the waits that `chosen` picks, `most` at most, and returns their number.
+    /// Wakes up to `most` threads whose wait matches `chosen`, and returns how many.
     pub(super) fn wake(&mut self, most: usize, chosen: impl Fn(Wait) -> bool) -> usize {
         let waiting = self.threads.iter_mut().filter(|thread| thread.wait.is_some_and(|(wait, _)| chosen(wait)));
         let wake = |thread: &mut Thread| {
@@ -92,7 +92,7 @@ impl Process {
         waiting.take(most).map(wake).count()
     }
 
-    /// Tells the pollers that watch a descriptor that it has news.
+    /// Notifies the `epoll` instances that watch a descriptor of a readiness change.
     pub(super) fn signal_edge(&mut self, source: &Descriptor) {
         for index in 0..self.pollers.len() {
             let poller = &mut self.pollers[index];

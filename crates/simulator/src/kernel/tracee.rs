@@ -1,8 +1,7 @@
-//! One real thread under `ptrace`: how its program is launched, and how it is stopped, read and
-//! resumed.
+//! Launches, stops, inspects and resumes a real thread with `ptrace`.
 //!
-//! Invariant: a program makes no system call unseen, except those in [`UNSEEN`], which change
-//! nothing that another program can notice.
+//! Invariant: all system calls are intercepted, except those in [`UNSEEN`], whose effects no other
+//! program can observe.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -26,7 +25,7 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, TargetArch};
 
 pub(super) type Registers = libc::user_regs_struct;
 
-/// The system calls that run without a stop. New threads and programs cause stops of their own.
+/// The system calls that are not intercepted. `clone` and `exec` cause their own ptrace stops.
 const UNSEEN: &[i64] = &[
     libc::SYS_access,
     libc::SYS_arch_prctl,
@@ -74,7 +73,6 @@ const UNSEEN: &[i64] = &[
 /// The busiest program of a history needs a few seconds.
 const MOST_CPU_SECONDS: u64 = 60;
 
-/// A program to run.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
     pub(crate) path: PathBuf,
@@ -84,8 +82,7 @@ pub(crate) struct Program {
     pub(crate) max_open_files: u64,
 }
 
-/// Turns this process into a traced program. `arguments` are the limit of open files, the program
-/// and its own arguments.
+/// Executes a traced program. `arguments` are the open file limit, then the command line.
 pub(crate) fn become_program(arguments: &[OsString]) -> Result<()> {
     let [limit, program, arguments @ ..] = arguments else { bail!("no program to launch") };
     let limit: u64 = limit.to_string_lossy().parse()?;
@@ -229,7 +226,7 @@ impl Tracee {
 
     pub(super) fn read_path(self, address: u64) -> Result<PathBuf> {
         const LONGEST: usize = 512;
-        // A piece that crosses into a missing page would be left out whole.
+        // Stop at the page boundary, since a read into an unmapped page fails entirely.
         let in_page = (4096 - address as usize % 4096).min(LONGEST);
         let bytes = self.gather(&[(address, in_page), (address + in_page as u64, LONGEST - in_page)])?;
         let end = bytes.iter().position(|&byte| byte == 0).context("a path is too long")?;

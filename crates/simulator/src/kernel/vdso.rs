@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 use super::tracee::Tracee;
 
-/// `clock_gettime(clock, result)`. The monotonic time follows at 48, the wall clock's lead at 56.
+/// Machine code for `clock_gettime`. Monotonic time is at byte 48, the wall clock offset at 56.
 #[rustfmt::skip]
 const CLOCK_GETTIME: [u8; 48] = [
     0x48, 0x8b, 0x05, 41, 0, 0, 0, // mov rax, [monotonic]
@@ -26,7 +26,6 @@ const CLOCK_GETTIME: [u8; 48] = [
     0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
 ];
 
-/// The clock of one process.
 pub(super) struct Clock {
     address: u64,
     shown_ns: u64,
@@ -61,7 +60,7 @@ impl Clock {
     }
 }
 
-/// Spoils the names of the other functions in an ELF image, and returns where `clock_gettime` is.
+/// Mangles all symbol names in the vDSO except `clock_gettime`, and returns its offset.
 fn hide_all_but_clock(image: &mut [u8]) -> Option<usize> {
     const DYNAMIC_SYMBOLS: usize = 11;
     let field = |image: &[u8], at: usize, len: usize| image[at..at + len].iter().rev().fold(0, |sum, &byte| sum << 8 | byte as usize);

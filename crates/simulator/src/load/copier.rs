@@ -20,7 +20,7 @@ pub(super) async fn copy(task: &Task, number: u8) -> Result<()> {
         ("transactional.id", &*id),
         ("transaction.timeout.ms", "15000"),
         ("max.block.ms", "10000"),
-        // A batch has time for one attempt, or for two.
+        // The delivery timeout allows either one attempt or two.
         ("delivery.timeout.ms", pick(&mut random, &["3005", "5000"])),
     ];
     let producer = Producer::connect(&task.config(ClientKind::Producer, &properties)?).await?;

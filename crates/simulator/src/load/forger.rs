@@ -30,7 +30,7 @@ pub(super) async fn forge(task: &Task) -> Result<()> {
         let partition_data = vec![PartitionProduceData { index, records, ..Default::default() }];
         let topic_data = vec![TopicProduceData { name: topic, partition_data, ..Default::default() }];
         let request = ProduceRequest { acks: -1, timeout_ms: 2000, topic_data, ..Default::default() };
-        // The witness sees the answer on the wire.
+        // The invariant checker inspects the response on the wire.
         cluster.connection(leader, Use::General).await?.send_at(&request, VERSION).await?;
     }
     Ok(())

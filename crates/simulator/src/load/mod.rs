@@ -1,5 +1,5 @@
-//! The clients of a history. Each is a process of this program, built on the client that ships,
-//! and prints a [`Report`] for all that a broker tells it.
+//! The workload clients. Each is a subprocess that uses ottla's real client library, and prints a
+//! [`Report`] for each result from a broker.
 
 mod copier;
 mod forger;
@@ -23,25 +23,25 @@ pub(crate) const OUTPUT: &str = "output";
 
 pub(crate) const OFFSETS: &str = "__consumer_offsets";
 
-/// The topics on which tiered storage rests.
+/// The internal topics of tiered storage.
 pub(crate) const REMOTE_METADATA: &str = "__remote_log_metadata";
 pub(crate) const REMOTE_OWNER: &str = "__remote_log_owner";
 pub(crate) const TIERING_TOPICS: [&str; 2] = [REMOTE_METADATA, REMOTE_OWNER];
 
-/// A limit for the fetches of a partition that holds a few usual batches, but not a large one.
+/// A per-partition fetch limit that fits a few normal batches, but not a large one.
 pub(crate) const SMALL_FETCH_BYTES: i32 = 400;
 
 /// How often a share group hands out a record before it gives up on it.
 pub(crate) const DELIVERY_COUNT_LIMIT: i16 = 10;
 
-/// What a client is to do.
+/// The role and parameters of a workload client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Task {
     pub(crate) role: Role,
-    /// No other process of the history has this name.
+    /// Unique among the processes of a run.
     pub(crate) name: String,
     pub(crate) servers: String,
-    /// Each with its number of partitions.
+    /// Topic names with their partition counts.
     pub(crate) topics: Vec<(String, i32)>,
     pub(crate) group_protocol: String,
 }
@@ -66,7 +66,6 @@ pub(crate) enum Role {
     Auditor,
 }
 
-/// A record's place.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Place {
     pub(crate) topic: String,
@@ -143,7 +142,7 @@ impl Task {
         self.config(ClientKind::Consumer, &properties)
     }
 
-    /// Runs the client. It ends with an error where an application would start again.
+    /// Runs the client. Returns an error where a real application would restart.
     pub(crate) fn run(self) -> Result<()> {
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             match self.role {

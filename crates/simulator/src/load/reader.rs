@@ -17,7 +17,7 @@ async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
     Ok(records)
 }
 
-/// Reads with one member of the group after the other. Most live for a few seconds, as a job does.
+/// Consumes with a series of group members, most of which live for only a few seconds.
 pub(super) async fn read(task: &Task) -> Result<()> {
     let mut random = Random::from_entropy();
     loop {
@@ -53,7 +53,7 @@ async fn assigned_to_all(task: &Task) -> Result<(Consumer, Vec<TopicPartition>)>
     Ok((consumer, partitions))
 }
 
-/// The witness judges these fetches on the wire.
+/// Reads from the earliest offsets. The invariant checker verifies the fetches on the wire.
 pub(super) async fn catch_up(task: &Task) -> Result<()> {
     let (consumer, _) = assigned_to_all(task).await?;
     let end = Instant::now() + Duration::from_secs(4);

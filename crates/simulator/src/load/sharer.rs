@@ -1,4 +1,4 @@
-//! Works on the records of a topic as on a queue, with one member of a share group after the other.
+//! Consumes a topic as a queue, with a series of share group members.
 
 use std::time::Duration;
 

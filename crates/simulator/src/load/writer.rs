@@ -48,7 +48,7 @@ async fn write_topic(task: Task, topic: String, partitions: i32) -> Result<()> {
                     Report::Acknowledged { place: Place { topic, partition, offset: offset.unwrap_or(-1) }, value }.print();
                 }
             };
-            // A record that is not accepted is not promised either.
+            // Ignore send errors: a rejected record has no delivery guarantee to check.
             drop(producer.send_with(record, report).await);
             tokio::time::sleep(Duration::from_millis(random.below(2))).await;
         }
@@ -56,7 +56,7 @@ async fn write_topic(task: Task, topic: String, partitions: i32) -> Result<()> {
     }
 }
 
-/// Returns a header that no codec makes smaller.
+/// Returns an incompressible header, to make a record large.
 fn ballast(random: &mut Random) -> RecordHeader {
     let noise: Vec<u8> = (0..SMALL_FETCH_BYTES).map(|_| random.next_u64() as u8).collect();
     RecordHeader { key: "ballast".into(), value: Some(noise.into()) }

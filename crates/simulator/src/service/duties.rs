@@ -1,7 +1,6 @@
-//! What a cluster owes its clients in its present state. These are the promises of
-//! `docs/broker/durability.md`.
+//! The operations that must be available under the current faults (`docs/broker/durability.md`).
 //!
-//! A broker is sound for a partition if it runs, is not paused or cut off, and the disks with its
+//! A broker is healthy for a partition if it runs, is not paused or cut off, and the disks with its
 //! metadata and with that partition have worked since its start. Its other disks do not count.
 
 use std::collections::BTreeMap;
@@ -25,10 +24,9 @@ pub(super) enum Duty {
     Answer(Host, u16),
     /// A partition acknowledges a record with `acks=all`.
     Acknowledge(Key),
-    /// A partition serves the offsets from the first to the last, which some replica has damaged or left
-    /// to the store.
+    /// A partition serves this offset range, which is corrupt or only remote on some replica.
     Read(Key, i64, i64),
-    /// The coordinator for a partition of [`OFFSETS`] tells a group's offsets, or describes it.
+    /// The coordinator of a partition of [`OFFSETS`] returns a group's offsets, or describes it.
     TellOffsets(Key),
     DescribeGroup(Key),
 }
@@ -58,9 +56,9 @@ impl Duty {
 
 pub(super) struct Debt {
     pub(super) duty: Duty,
-    /// The node to ask, and whether it is sound for this. There is none while a leader is missing.
+    /// The node to probe, and whether it is healthy for this. `None` while there is no leader.
     pub(super) debtor: Option<(Host, bool)>,
-    /// Otherwise it is asked for once, and may be refused, but must not be answered wrongly.
+    /// If false, the operation is probed once and may fail, but must not return wrong data.
     pub(super) is_owed: bool,
 }
 
@@ -68,8 +66,7 @@ pub(super) struct Soundness<'a> {
     world: &'a World<'a>,
     image: Arc<MetadataImage>,
     suspects: &'a [Host],
-    /// The places of the disks with a replica and with the copy that moves it, on the hosts that have
-    /// a bad disk.
+    /// The disk indexes of each replica and its future replica, on hosts with a faulty disk.
     disks: BTreeMap<(Host, String), Vec<usize>>,
 }
 
@@ -87,7 +84,7 @@ impl<'a> Soundness<'a> {
         Soundness { world, image: world.witness.image(), suspects, disks }
     }
 
-    /// Returns those of the duties that `is_due` picks.
+    /// Returns the availability checks for the guarantees that `is_due` selects.
     pub(super) fn debts(&self, remote_reads: &BTreeMap<Key, Range<i64>>, is_due: impl Fn(&Duty) -> bool) -> Vec<Debt> {
         let mut debts = Vec::new();
         for machine in self.world.machines.iter().filter(|machine| self.is_sound(machine)) {
@@ -145,7 +142,7 @@ impl<'a> Soundness<'a> {
         duties.into_iter().filter_map(debt).collect()
     }
 
-    /// Returns whether the store is healthy, and the topics that describe it must be served.
+    /// Returns whether the object store is healthy and its metadata topics must be available.
     fn has_store(&self, has_quorum: bool) -> bool {
         let mut topics = TIERING_TOPICS.into_iter().filter_map(|name| self.image.topics.topic(name));
         self.world.store.illnesses.is_empty()
@@ -195,14 +192,14 @@ impl<'a> Soundness<'a> {
         machine.life.is_none() || self.is_paused(machine) || (!others.is_empty() && others.iter().all(is_cut))
     }
 
-    /// Returns whether a leader is sure to lose its partition. One that is half cut off may keep it.
+    /// Returns whether a leader must lose its partition. A partly isolated one may keep it.
     fn must_yield(&self, machine: &Machine, name: &str) -> bool {
         let health = |place: usize| self.world.kernel.disks[machine.disks[place]].health;
         let has_failed = || matches!(*self.disks_with(machine, name), [place] if !matches!(health(place), Health::Good | Health::Full(_)));
         self.is_gone(machine, &self.world.plan.controllers) || (self.is_sound(machine) && has_failed())
     }
 
-    /// Returns whether most controllers are sound, and the active one is among them or must give way.
+    /// Returns whether most controllers are healthy, and the active one is healthy or must resign.
     fn has_quorum(&self) -> bool {
         let voters = &self.world.plan.controllers;
         let sound = voters.iter().filter_map(|&id| self.machine(id.into())).filter(|machine| self.is_sound(machine));

@@ -1,8 +1,7 @@
-//! Checks that the cluster serves *while* faults last.
+//! Checks the cluster's availability *while* faults are active.
 //!
-//! The faults are held as they are. `duties` says from the true state of machines, disks and links
-//! what the cluster owes, and `probes` asks for it until it is given. A duty that has been owed
-//! without a break for longer than its bound is a failure.
+//! `duties` derives from the true state of machines, disks and links which operations must be
+//! available, and `probes` retries each until it succeeds or exceeds its time limit.
 
 mod duties;
 mod probes;
@@ -20,17 +19,16 @@ use crate::kernel::{MILLISECOND, SECOND};
 use crate::violation::Violation;
 use crate::world::World;
 
-/// A late answer, an election of a controller and a shrinking ISR in a row take about 30 seconds.
+/// A delayed response, a controller election and an ISR shrink in a row take about 30 seconds.
 const SERVES_WITHIN_NS: u64 = 45 * SECOND;
 
-/// A node that is silent for longer loses its session, or its place as the active controller.
+/// A node that is unresponsive for longer loses its session, or its role as active controller.
 const ANSWERS_WITHIN_NS: u64 = 2 * SECOND;
 
 /// How much of each partition is read from the store.
 const REMOTE_READ_OFFSETS: i64 = 8;
 
-/// Asks for all that the cluster owes, and again each second for `duration_ns`. The links of the
-/// `suspects` are cut in some way.
+/// Probes all required operations each second for `duration_ns`. `suspects` have network faults.
 pub(crate) fn watch(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) -> Result<()> {
     let end_ns = world.kernel.now_ns + duration_ns;
     world.tell("service", "is checked");
@@ -40,7 +38,7 @@ pub(crate) fn watch(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) 
         let first = within(&mut world.random, offsets.clone());
         *offsets = first..offsets.end.min(first + REMOTE_READ_OFFSETS);
     }
-    // When each duty was last done, and since when it has been owed.
+    // When each operation last succeeded, and since when it has been required.
     let mut done: BTreeMap<Duty, u64> = BTreeMap::new();
     let mut owed_since: BTreeMap<Duty, u64> = BTreeMap::new();
     loop {
@@ -52,7 +50,7 @@ pub(crate) fn watch(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) 
         for duty in owed {
             let waited_ns = now_ns - *owed_since.entry(duty.clone()).or_insert(now_ns);
             if waited_ns > if matches!(duty, Duty::Answer(..)) { ANSWERS_WITHIN_NS } else { SERVES_WITHIN_NS } {
-                // A loss explains more than its consequences do.
+                // Report data loss first, since it is the likelier root cause.
                 world.witness.check_doubts()?;
                 let detail =
                     format!("{} for {} s; {}", duty.describe(&world.witness.image()), waited_ns / SECOND, probes.last_answer(duty));

@@ -1,5 +1,5 @@
-//! Asks nodes for their duties. The simulator sends these requests itself, each on a new connection,
-//! so that no client's retries or old metadata stand between a node and the verdict.
+//! Availability probes. The simulator sends each on a new connection, so that client retries and
+//! stale metadata cannot affect the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
@@ -28,14 +28,13 @@ use crate::world::World;
 /// The host from which the probes come.
 const PROBER: Host = 99;
 
-/// A probe is given up after this time, and one that has failed is repeated after the other.
+/// The timeout of a probe, and the backoff before a failed one is retried.
 const PATIENCE_NS: u64 = 3 * SECOND;
 const BACKOFF_NS: u64 = 500 * MILLISECOND;
 
-/// Each partition may need a sync, and all of those must fit into the patience.
+/// Each partition may need an fsync, and all must finish within the probe timeout.
 const PARTITIONS_IN_A_WRITE: usize = 20;
 
-/// What an answer says about a duty.
 enum Verdict {
     Done,
     /// A read goes on at this offset.
@@ -55,7 +54,7 @@ struct Probe {
 #[derive(Default)]
 pub(super) struct Probes {
     under_way: Vec<Probe>,
-    /// When the last probe for a duty has failed, and how.
+    /// When and why the last probe of each operation failed.
     failures: BTreeMap<Duty, (u64, String)>,
     read_positions: BTreeMap<Duty, i64>,
 }
@@ -69,7 +68,7 @@ impl Probes {
         self.failures.contains_key(duty)
     }
 
-    /// Sends a probe for each debt that has none.
+    /// Sends a probe for each check that has none in flight.
     pub(super) fn send(&mut self, world: &mut World<'_>, debts: &[Debt]) -> Result<()> {
         let asked: BTreeSet<Duty> = self.under_way.iter().flat_map(|probe| probe.duties.clone()).collect_set();
         // A request waits for its slowest partition, so those of a failing leader get their own.
@@ -97,7 +96,7 @@ impl Probes {
         Ok(())
     }
 
-    /// Sends a request that does its duty if the answer has no error.
+    /// Sends a probe that succeeds if the response has no error.
     fn ask<R: Request>(&mut self, world: &mut World<'_>, to: (Host, u16), request: &R, version: i16, duty: &Duty) -> Result<()> {
         let duty = duty.clone();
         self.call(world, to, (request, version), vec![duty.clone()], move |response| {
@@ -128,11 +127,11 @@ impl Probes {
         })
     }
 
-    /// Fetches the next piece of a range. The witness sees on the wire if that skips a record.
+    /// Fetches the next part of a range. The invariant checker detects skipped records on the wire.
     fn read(&mut self, world: &mut World<'_>, host: Host, key: Key, first: i64, last: i64) -> Result<()> {
         let duty = Duty::Read(key, first, last);
         let fetch_offset = self.read_positions.get(&duty).copied().unwrap_or(first);
-        // Only decided transactions are uploaded, so a reader of committed records gets these too.
+        // Only completed transactions are uploaded, so `read_committed` can read these too.
         let isolation_level = i8::from(world.witness.offloaded().get(&key).is_some_and(|offsets| offsets.contains(&fetch_offset)));
         let wanted = FetchPartition { partition: key.1, fetch_offset, partition_max_bytes: SMALL_FETCH_BYTES, ..Default::default() };
         let topics = vec![FetchTopic { topic_id: key.0, partitions: vec![wanted], ..Default::default() }];
@@ -148,7 +147,7 @@ impl Probes {
                 let verdict = match valid.map(|batch| batch.header().next_offset()).max().filter(|&next| next > fetch_offset) {
                     Some(next) if next <= last => Verdict::GoesOn(next),
                     Some(_) => Verdict::Done,
-                    // The records were deleted or lost, which the witness judges.
+                    // The records were deleted or lost, which the invariant checker verifies.
                     None if data.error_code == ErrorCode::OffsetOutOfRange.code() => Verdict::Done,
                     None if data.error_code == 0 && data.high_watermark <= fetch_offset => Verdict::Done,
                     None => Verdict::Refused(data.error_code),
@@ -177,7 +176,7 @@ impl Probes {
         Ok(())
     }
 
-    /// Takes the answers that have come, and returns the duties that are done.
+    /// Processes the received responses, and returns the operations that succeeded.
     pub(super) fn collect(&mut self, world: &mut World<'_>) -> Result<Vec<Duty>> {
         let (now_ns, network) = (world.kernel.now_ns, &mut world.kernel.network);
         let mut done = Vec::new();
@@ -222,7 +221,7 @@ impl Verdict {
     }
 }
 
-/// Returns a group that a partition of the offsets holds: one of the load, if there is one.
+/// Returns a group that maps to this `__consumer_offsets` partition, preferably a workload's.
 fn group_in(partition: i32) -> Result<String> {
     let is_there = |group: &&str| (hash_code(group) % OFFSETS_PARTITIONS).abs() == partition;
     Ok(["readers", "copiers", "a", "b"].into_iter().find(is_there).context("no group for a partition")?.to_owned())

@@ -1,5 +1,4 @@
-//! The object store of a tiered history: a server of S3 on the simulated network, which can fail,
-//! lie and be slow. The nodes reach it with the client that ships.
+//! A simulated S3 server that can fail, respond wrongly or be slow. Nodes use their real S3 client.
 //!
 //! Invariant: an object changes only by a request. No cluster survives a store that loses the only
 //! copy of a record.
@@ -26,19 +25,19 @@ pub(crate) const STORE_PORT: u16 = 9000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ailment {
-    /// It answers 503, takes the credentials for expired, or closes the connection.
+    /// The store returns 503, rejects the credentials as expired, or closes the connection.
     Down,
     Silent,
-    /// It carries requests out late and in any order, also when their sender has given them up.
+    /// The store executes requests late and out of order, even after their sender has timed out.
     Slow,
     FlippedBits,
-    /// An object ends early, whether or not the response admits that.
+    /// A GET returns a truncated object, with or without a matching length.
     ShortReads,
-    /// It denies that an object exists, or leaves objects out of a listing.
+    /// The store reports an existing object as missing, or omits objects from a listing.
     FalseNotFound,
-    /// It carries a change out, and reports a failure or nothing.
+    /// The store applies a change, but returns an error or no response.
     LostAnswers,
-    /// It reports a write as done, and stores nothing.
+    /// The store acknowledges a write, but stores nothing.
     LostWrites,
     NoDeletes,
 }
@@ -56,7 +55,7 @@ impl Ailment {
     }
 }
 
-/// An ailment, and the requests that meet it.
+/// An active object store fault, and the requests that it affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Illness {
     pub(crate) ailment: Ailment,
@@ -64,7 +63,7 @@ pub(crate) struct Illness {
     pub(crate) only_for: Option<Host>,
 }
 
-/// A request, and what has become of it.
+/// An object store request and its outcome.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) from: Host,
@@ -135,7 +134,7 @@ impl Store {
         self.pending.iter().map(|pending| pending.due_ns).min()
     }
 
-    /// Carries out a request whose time has come.
+    /// Executes the next request that is due.
     pub(crate) fn serve(&mut self, network: &mut Network, now_ns: u64) -> Result<Option<Exchange>> {
         let Some(index) = self.pending.iter().position(|pending| pending.due_ns <= now_ns) else { return Ok(None) };
         let Pending { socket, request, mut exchange, .. } = self.pending.remove(index);

@@ -1,5 +1,4 @@
-//! One bucket of S3 that works as it should. It checks no signature, and has no multipart uploads,
-//! because the segments of a history are small.
+//! A fault-free S3 bucket, without signature checks or multipart uploads (segments are small).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +10,7 @@ use ottla_wire::internal::Collect;
 use super::http::{Request, Response};
 use crate::kernel::WALL_LEAD_NS;
 
-/// A listing has several pages long before S3's 1,000 keys.
+/// Far below S3's 1,000 keys, so that pagination is exercised.
 const KEYS_IN_A_PAGE: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Judges the moves of the controller's balancer, which the marks in their throttles give away.
+//! Checks the moves of the controller's balancer, identified by their throttle config markers.
 
 use anyhow::Result;
 use ottla_balance::marks::{self, FOLLOWER, OF_CONTROLLER};
@@ -6,8 +6,8 @@ use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistr
 
 use crate::violation::require;
 
-/// Returns whether the balancer has begun a copy with this change of a partition. It takes marks off
-/// only a moment after a move, so a reassignment that changes the number of replicas is the operator's.
+/// Returns whether this partition change starts a balancer move. Throttle markers briefly outlive a
+/// move, so a change of the replication factor is attributed to the operator.
 pub(super) fn has_begun(
     before: &MetadataImage,
     (topic, index): (&str, i32),

@@ -1,7 +1,6 @@
-//! What a node may do to the files of its replicas.
+//! Invariants on how a node changes the files of its replicas.
 //!
-//! Other replicas usually mend such a mistake before a record is lost, so it takes a rare second
-//! fault to show. These checks need only the first.
+//! Replication usually hides such bugs unless a rare second fault occurs. These checks need none.
 
 use std::path::Path;
 
@@ -19,13 +18,12 @@ fn partition_of(directory: &Path) -> Option<TopicPartition> {
     Some(TopicPartition::new(topic, index.parse().ok()?))
 }
 
-/// Looks at a segment to which a node has appended. Recovery skips what lies below the recovery
-/// point, so that must all be synced.
+/// Checks after an append that all data below the recovery point, which recovery skips, is synced.
 pub(crate) fn appended(node: &Node, segment: &Path) -> Result<()> {
     let Some((log_dir, partition)) = segment.parent().and_then(|directory| directory.parent().zip(partition_of(directory))) else {
         return Ok(());
     };
-    // The checkpoint speaks of the log that is served, and not of a new copy beside it.
+    // The checkpoint refers to the current log, not to a future replica.
     let served = log_dir.join(partition.to_string());
     if !segment.starts_with(&served) && served.exists() {
         return Ok(());
@@ -62,7 +60,7 @@ impl Witness {
         }
     }
 
-    /// Looks at a segment that a node has cut or removed during its start.
+    /// Checks a segment that a node has truncated or removed during startup.
     pub(crate) fn recovered(&mut self, node: &Node, segment: &Path) {
         let directory = segment.parent().filter(|directory| !directory.to_string_lossy().ends_with("-delete"));
         let Some(key) = directory.and_then(partition_of).and_then(|partition| self.assigned(node, &partition)) else { return };
@@ -70,15 +68,14 @@ impl Witness {
         let replica = self.replica(node, key, offset);
         if let Some(ledger) = self.ledgers.get_mut(&key)
             && let Some((_, _, detail)) = ledger.contradiction(&replica, offset, offset + 1)
-            // A start that completes a rebuild leaves the records to the store.
+            // A startup that completes a rebuild relies on remote storage for the records.
             && !(replica.is_empty() && ledger.not_stored(offset..offset + 1).is_none())
         {
             ledger.doubt("a_start_keeps_committed_records", format!("node {} {detail}", node.id));
         }
     }
 
-    /// Looks at a directory that a node has marked for deletion while the log directories in `failed`
-    /// do not work.
+    /// Checks a directory that a node marks for deletion. `failed` are its offline log dirs.
     pub(crate) fn discarded(&self, node: &Node, directory: &Path, failed: &[std::path::PathBuf]) -> Result<()> {
         let Some((partition, key)) = partition_of(directory).and_then(|it| self.assigned(node, &it).map(|key| (it, key))) else {
             return Ok(());

@@ -1,8 +1,8 @@
-//! All records of a partition that a leader ever called committed.
+//! The reference log of a partition: every record that a leader has reported as committed.
 //!
-//! A replica that contradicts the ledger raises a doubt, and the ledger then follows the replica.
-//! Doubts are judged when the cluster is calm again, because the election that permits a loss may
-//! not be known yet.
+//! If a replica contradicts the ledger, a suspected violation is recorded and the ledger follows
+//! the replica. It is evaluated once the cluster has converged, because an election that permits
+//! the loss may not be known yet.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -20,23 +20,23 @@ pub(super) struct Ledger {
     pub(super) lost: Vec<(i64, Record)>,
     /// The operator has allowed that records below this offset are deleted.
     pub(super) deletable_below: i64,
-    /// The highest log start offset that a node has told.
+    /// The highest log start offset that a node has reported.
     pub(super) deleted_below: i64,
-    /// The log start offset that a node has told last.
+    /// The most recently reported log start offset.
     pub(super) log_start_offset: i64,
     /// The operator has allowed that records below this offset are compacted.
     pub(super) compactable_below: i64,
     /// Records that compaction was allowed to remove in favour of records that are lost now.
     pub(super) superseded: BTreeSet<i64>,
-    /// The first contradiction since the last calm.
+    /// The first suspected violation since the cluster last converged.
     pub(super) doubt: Option<Violation>,
-    /// An election since the last calm may lose records, in Apache Kafka too.
+    /// Whether an election since the last convergence could lose records in Apache Kafka too.
     pub(super) may_lose: bool,
-    /// There has been such an election at some time.
+    /// Whether an election that may lose records has ever occurred.
     pub(super) may_have_lost: bool,
     /// The topic has been tiered at some time.
     pub(super) was_tiered: bool,
-    /// Since the last calm its tiering has been off, which gives up what is uploaded.
+    /// Whether tiering was disabled since the last convergence, which discards remote segments.
     pub(super) drops_remote: bool,
     pub(super) objects: Objects,
     /// A replica relies on the store for the records below this offset.
@@ -88,7 +88,7 @@ impl Ledger {
         })
     }
 
-    /// Takes a leader's records in a range as committed. Returns the first record that is lost by that.
+    /// Records a range of a leader's log as committed. Returns the first record that this loses.
     pub(super) fn adopt(&mut self, node: i32, replica: &Records, mut from: i64, to: i64) -> Option<(i64, Record)> {
         let mut first_lost = None;
         if let Some((offset, invariant, detail)) = self.contradiction(replica, from, to) {
@@ -101,9 +101,9 @@ impl Ledger {
         first_lost
     }
 
-    /// Follows the leader of a calm cluster after an election that may lose records. Lost records
-    /// that could have been deleted or compacted too have raised no doubt. The permission to delete
-    /// them does not pass to those that take their offsets.
+    /// Resyncs with the converged leader after an election that may lose records. Lost records that
+    /// were deletable or compactable went unnoticed, and new records at their offsets must not
+    /// inherit that status.
     pub(super) fn follow_after_loss(&mut self, leader: &Records) {
         let (known_end, end) = (self.end(), leader.last_key_value().map_or(0, |(last, _)| last + 1));
         let mut served = leader.range(self.log_start_offset..);
@@ -121,14 +121,14 @@ impl Ledger {
         }
     }
 
-    /// Takes the records from `offset` on as lost.
+    /// Marks the records from `offset` on as lost.
     fn lose_from(&mut self, offset: i64) {
         let compactable = self.records.range(..offset).map(|(&kept, _)| kept).filter(|&kept| self.is_compactable(kept, &Records::new()));
         self.superseded = compactable.chain(self.superseded.range(..offset).copied()).collect();
         self.lost.extend(self.records.split_off(&offset));
     }
 
-    /// Returns the records that a reader of committed records gets.
+    /// Returns the records that a `read_committed` consumer sees.
     pub(super) fn visible(&self) -> BTreeMap<i64, &Record> {
         let mut visible = BTreeMap::new();
         let mut open: HashMap<i64, Vec<(i64, &Record)>> = HashMap::new();
@@ -142,7 +142,7 @@ impl Ledger {
         visible
     }
 
-    /// Returns the offset of a visible record whose value stands at an earlier offset too.
+    /// Returns the offset of a visible record whose value occurs at an earlier offset too.
     pub(super) fn duplicate(&self) -> Option<i64> {
         let mut seen = HashSet::new();
         // A replica that begins after deleted records does not know their producers, as in Kafka.

@@ -1,5 +1,4 @@
-//! The one true metadata log: all batches that a leader ever called committed, replayed beside the
-//! nodes.
+//! The reference metadata log: every batch that a leader reported as committed, replayed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +23,7 @@ pub(super) type Step = (Arc<MetadataImage>, Arc<MetadataImage>);
 pub(super) struct Metadata {
     batches: BTreeMap<i64, Bytes>,
     loader: MetadataLoader,
-    /// By the offset of their last record.
+    /// The metadata images, by the offset of their last record.
     images: BTreeMap<i64, Arc<MetadataImage>>,
     /// The states in snapshots that are ahead of the replay, with the nodes that wrote them.
     early_snapshots: Vec<(i32, Arc<MetadataImage>)>,
@@ -65,7 +64,7 @@ impl Metadata {
             .is_some_and(|it| it.partition_leader_epoch >= self.image().provenance.epoch)
     }
 
-    /// Holds a node's log between two offsets against what is committed, and replays what is new.
+    /// Compares a range of a node's log with the reference log, and replays the new batches.
     pub(super) fn committed(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<Vec<Step>> {
         let (stored, node) = (segments::batches(&node.metadata_log, from.min(self.end_offset()), &node.damage), node.id);
         let mut steps = Vec::new();
@@ -117,7 +116,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// Looks at a snapshot that a node has written or fetched.
+    /// Checks a snapshot that a node has written or fetched.
     pub(super) fn snapshot_stored(&mut self, node: i32, id: SnapshotId, content: Vec<u8>) -> Result<()> {
         let snapshot = Snapshot::parse(&content.into());
         require!(snapshot.is_ok(), "images_are_equal", "node {node} has stored {id:?}, which cannot be read: {snapshot:?}");
@@ -150,8 +149,8 @@ impl Metadata {
     }
 }
 
-/// Holds the end that a node names for its log against its files. A leader takes two logs for equal
-/// up to an offset at which they have the same epoch.
+/// Checks the log end that a node reports against its files. A leader treats two logs as equal up
+/// to an offset at which they have the same epoch.
 pub(super) fn check_end(node: &Node, offset: i64, epoch: i32) -> Result<()> {
     let (batches, node) = (segments::batches(&node.metadata_log, offset - 1, &node.damage), node.id);
     if let Some((_, batch)) = batches.range(..offset).next_back() {

@@ -1,8 +1,8 @@
-//! Watches a history from outside, and holds it against the invariants.
+//! The invariant checker, which observes a simulation run from outside.
 //!
-//! The witness sees what the nodes send, what is on their disks, and what the clients report. When
-//! a node tells anybody that something is committed, the witness reads it from that node's disk.
-//! From then on every leader must have it, and every replica that is in sync.
+//! It sees the nodes' traffic, their disks and the clients' reports. When a node reports an offset
+//! as committed, the checker reads the records from its disk. From then on every leader and in-sync
+//! replica must have them.
 
 pub(crate) mod balancer;
 pub(crate) mod files;
@@ -43,7 +43,7 @@ use crate::kernel::network::SocketId;
 use crate::load::{INPUT, OUTPUT, Report, Role, TIERING_TOPICS};
 use crate::violation::require;
 
-/// A partition, by the ID of its topic.
+/// A topic ID and a partition index.
 pub(crate) type Key = (Uuid, i32);
 
 /// A process of a node, and where its files are.
@@ -55,7 +55,7 @@ pub(crate) struct Node {
     pub(crate) damage: Vec<Rc<Damage>>,
 }
 
-/// How a broker may have lost records since the last calm.
+/// How a broker may have lost records since the cluster last converged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Amnesia {
     /// It has lost what was not synced.
@@ -69,7 +69,7 @@ pub(crate) struct Witness {
     metadata: Metadata,
     ledgers: BTreeMap<Key, Ledger>,
     reports: Reports,
-    /// The highest offset that each process has called committed, in the metadata and in partitions.
+    /// The highest offset that each process has reported as committed, for metadata and partitions.
     metadata_claims: BTreeMap<ProcessId, i64>,
     /// The processes that have fetched metadata.
     metadata_fetchers: BTreeSet<ProcessId>,
@@ -77,30 +77,30 @@ pub(crate) struct Witness {
     /// The last high watermark on each connection, where responses keep their order. The metadata log
     /// has no key.
     told: BTreeMap<(SocketId, Option<Key>), i64>,
-    /// Lost records that a running process had called committed. It must keep them.
+    /// Lost records that a running process had reported as committed, and must therefore preserve.
     to_keep: Vec<(ProcessId, Key, i64, Record)>,
     /// The offset of the last committed record that each broker had at its start.
     at_start: BTreeMap<(i32, Key), i64>,
-    /// Replicas that have joined the ISR and were not looked at yet.
+    /// Replicas that have joined the ISR and were not checked yet.
     joined: Vec<(Key, i32)>,
     /// The brokers sync every append.
     syncs_all: bool,
     pub(crate) amnesia: BTreeMap<i32, Amnesia>,
-    /// The brokers that had a disk taken out of `log.dirs` since the last calm.
+    /// The brokers that had a disk removed from `log.dirs` since the cluster last converged.
     unlisted: BTreeSet<i32>,
     /// The process that fetches as a broker in an epoch.
     fetchers: BTreeMap<(i32, i64), ProcessId>,
-    /// The replicas that were deleted or damaged since the last calm: broker, topic and partition.
+    /// Broker, topic and partition of each replica deleted or corrupted since the last convergence.
     harmed_replicas: Vec<(i32, String, i32)>,
-    /// The operator has asked for an unclean election since the last calm.
+    /// Whether an unclean election was requested since the cluster last converged.
     pub(crate) elects_uncleanly: bool,
     /// The brokers that stopped cleanly and have not registered since.
     pub(crate) stopped_cleanly: BTreeSet<i32>,
-    /// The store or a connection to it has had a fault since the last calm.
+    /// Whether the object store or a connection to it had a fault since the cluster last converged.
     pub(crate) store_was_disturbed: bool,
     /// The objects in the bucket that belong to no partition.
     unknown_objects: BTreeSet<String>,
-    /// How often the history has got to places that few histories reach.
+    /// Coverage counters: how often the run has hit each rare scenario.
     pub(crate) reached: BTreeMap<&'static str, u64>,
 }
 
@@ -235,8 +235,8 @@ impl Witness {
         self.ledgers.entry(key).and_modify(|ledger| ledger.deletable_below = ledger.deletable_below.max(below));
     }
 
-    /// Looks at bytes that were sent, and returns whether the sender asks for a snapshot. `node` is
-    /// the sender, if that is a node of the cluster.
+    /// Inspects sent bytes, and returns whether they request a snapshot. `node` is the sender, if
+    /// it is a cluster node.
     pub(crate) fn sent(&mut self, node: Option<&Node>, connection: SocketId, is_server: bool, bytes: &[u8]) -> Result<bool> {
         let mut wants_snapshot = false;
         for claim in self.tap.sent(connection, is_server, bytes)? {
@@ -255,7 +255,8 @@ impl Witness {
                     self.reach("acquisitions of a share group");
                 }
                 Claim::IsReplica { id, epoch } => {
-                    // From here on a leader may have it cut records that were retried at the same offsets.
+                    // From now on a leader may make it truncate records that were retried at the
+                    // same offsets.
                     self.at_start.retain(|(of, _), _| *of != id);
                     let first = *self.fetchers.entry((id, epoch)).or_insert(node.process);
                     require!(first == node.process, "one_process_an_epoch", "two processes fetch as broker {id} in epoch {epoch}");
@@ -329,7 +330,7 @@ impl Witness {
         Ok(())
     }
 
-    /// Looks at a file that a node has given its final name.
+    /// Checks a file that a node has renamed to its final name.
     pub(crate) fn renamed(&mut self, node: &Node, path: &Path) -> Result<()> {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if name == "quorum-state" {
@@ -395,8 +396,8 @@ impl Witness {
         (is_unclean && self.elects_uncleanly) || (is_last_resort && has_lost_data)
     }
 
-    /// Opens ledgers for new partitions, and notes what the configs allow to be removed. A config
-    /// that was taken back counts until the cluster is calm, because a broker may not know yet.
+    /// Creates ledgers for new partitions, and records what their configs allow to be removed. A
+    /// reverted config applies until the cluster converges, because a broker may lag.
     fn follow_configs(&mut self, image: &MetadataImage, is_calm: bool) {
         for topic in image.topics.iter() {
             let config = |name| image.configs.value(&ConfigResource::topic(&*topic.name), name);
@@ -425,9 +426,9 @@ impl Witness {
         }
     }
 
-    /// Returns a node's records of a partition from an offset on. Of two copies, the one that ends
-    /// later counts, since the other is on a failed disk or about to be deleted.
-    /// The store continues a copy below its first segment.
+    /// Returns a node's records of a partition from an offset on. Of two copies, the longer one
+    /// counts, since the other is on a failed disk or about to be deleted. Records below the first
+    /// local segment come from remote storage.
     fn replica(&self, node: &Node, key: Key, from: i64) -> Records {
         let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
         let ledger = &self.ledgers[&key];
@@ -445,7 +446,7 @@ impl Witness {
         if directories.len() > 1 { copies.max_by_key(rank) } else { copies.next() }.unwrap_or_default()
     }
 
-    /// Returns whether the partition exists. What happens to the records of a deleted one is open.
+    /// Returns whether the partition exists. The records of a deleted one are not checked.
     fn exists(&self, key: Key) -> bool {
         self.metadata.image().topics.topic_by_id(key.0).is_some_and(|topic| topic.partition(key.1).is_some())
     }
@@ -469,14 +470,14 @@ impl Witness {
         let sent: Records = (base_offset..).zip(segments::records_of(batch)).map(|(offset, (_, record))| (offset, record)).collect();
         let end = base_offset + sent.len() as i64;
         self.committed(node, key, end);
-        // A coordinator that has lost records gives an epoch out again, and its batches pass for repeats.
+        // A coordinator that lost records reuses a producer epoch, so batches look like duplicates.
         let may_be_dropped = self.ledgers.values().any(|ledger| ledger.topic == "__transaction_state" && ledger.may_have_lost);
         if may_be_dropped && sent.values().any(|record| matches!(record.kind, Kind::Transactional(_))) {
             return;
         }
         let Some(ledger) = self.ledgers.get_mut(&key) else { return };
         for (offset, record) in sent {
-            // Retention or compaction can remove a record before the witness has read it.
+            // Retention or compaction can remove a record before the checker has read it.
             let may_be_gone = offset < ledger.deletable_below.max(ledger.compactable_below);
             if may_be_gone {
                 ledger.records.entry(offset).or_insert_with(|| record.clone());
@@ -488,8 +489,7 @@ impl Witness {
         }
     }
 
-    /// Checks the replicas that have just joined an ISR. `registered` returns the running process
-    /// that the controller takes for a broker.
+    /// Checks replicas that just joined an ISR. `registered` returns a broker's registered process.
     pub(crate) fn check_joined(&mut self, registered: impl Fn(&MetadataImage, i32) -> Option<Node>) {
         for (key, id) in std::mem::take(&mut self.joined) {
             let image = self.image();
@@ -509,13 +509,13 @@ impl Witness {
         }
     }
 
-    /// Returns a doubt that no election excuses so far.
+    /// Fails if a suspected violation is not explained by any election so far.
     pub(crate) fn check_doubts(&self) -> Result<()> {
         let live = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && !ledger.may_lose);
         live.filter_map(|(_, ledger)| ledger.doubt.clone()).next().map_or(Ok(()), |doubt| Err(doubt.into()))
     }
 
-    /// Judges all that has happened since the last calm. `nodes` are those that are in service.
+    /// Checks everything since the cluster last converged. `nodes` are the nodes in service.
     pub(crate) fn calm(&mut self, nodes: &[Node]) -> Result<()> {
         let image = self.image();
         for node in nodes {
@@ -541,7 +541,7 @@ impl Witness {
         self.check_doubts()?;
         for (process, key, offset, record) in std::mem::take(&mut self.to_keep) {
             let (topic, node) = (&self.ledgers[&key].topic, nodes.iter().find(|node| node.process == process));
-            // A reassignment before the loss has had its former replica deleted.
+            // A reassignment before the data loss may have deleted the former replica.
             let replicas = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1)).map(|partition| &partition.replicas);
             let Some(node) = node.filter(|node| replicas.is_some_and(|replicas| replicas.contains(&node.id))) else { continue };
             let places = segments::set_aside(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
@@ -565,18 +565,18 @@ impl Witness {
         Ok(())
     }
 
-    /// Forgets which clients have been served.
+    /// Resets the tracking of client progress.
     pub(crate) fn clear_served(&mut self) {
         self.reports.served.clear();
         self.reports.has_accepted = false;
     }
 
-    /// Returns whether a topic has acknowledged a record of the writer since then.
+    /// Returns whether a topic has acknowledged a write since client progress was last reset.
     pub(crate) fn has_acknowledged(&self, topic: &str) -> bool {
         self.reports.served.iter().any(|(name, _)| name == topic)
     }
 
-    /// Returns whether the share group has accepted a record since then, or may have lost its place.
+    /// Returns whether the share group accepted a record since the reset, or may have lost state.
     pub(crate) fn has_shared(&self) -> bool {
         self.reports.has_accepted || !self.transactions_hold()
     }
@@ -586,18 +586,18 @@ impl Witness {
         self.reports.shares.not_delivered(self.ledgers.values()).filter(|_| self.transactions_hold())
     }
 
-    /// Returns whether all partitions on which transactions and groups rest are sure to be whole.
+    /// Returns whether no partition that transactions and groups depend on may have lost records.
     fn transactions_hold(&self) -> bool {
         let is_needed = |ledger: &&Ledger| ledger.topic.starts_with("__") || [INPUT, OUTPUT].contains(&&*ledger.topic);
         self.ledgers.values().filter(is_needed).all(|ledger| !ledger.may_have_lost || TIERING_TOPICS.contains(&&*ledger.topic))
     }
 
-    /// Returns a record that the copiers have yet to copy.
+    /// Returns an input record that the exactly-once copiers have not written to the output yet.
     pub(crate) fn not_copied(&self) -> Option<String> {
         reports::not_copied(&self.ledgers.values().collect::<Vec<_>>()).filter(|_| self.transactions_hold())
     }
 
-    /// Judges the whole history, after the auditor has read these topics.
+    /// Runs the final checks, after the audit consumer has read these topics.
     pub(crate) fn conclude(&self, audited: &[(String, i32)]) -> Result<()> {
         if self.transactions_hold() {
             self.reports.check_groups(&self.ledgers.values().collect::<Vec<_>>())?;

@@ -1,4 +1,4 @@
-//! Reads the segments in the store from their objects, without the node's own code for that.
+//! Parses remote segments from their objects, independently of the broker's code.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,7 +13,7 @@ use super::segments::{Record, records_of};
 
 const SUFFIXES: [&str; 3] = ["log", "indexes", "rsm-manifest"];
 
-/// Returns the partition and the segment of an object, and its place in [`SUFFIXES`].
+/// Returns the partition and the segment of an object, and its index in [`SUFFIXES`].
 pub(super) fn locate(name: &str) -> Option<(Key, Uuid, usize)> {
     const ID_LEN: usize = 22;
     let id_at_end = |text: &str| text.get(text.len().checked_sub(ID_LEN)?..)?.parse::<Uuid>().ok();
@@ -22,10 +22,10 @@ pub(super) fn locate(name: &str) -> Option<(Key, Uuid, usize)> {
     Some(((id_at_end(topic)?, partition.parse().ok()?), id_at_end(stem)?, SUFFIXES.iter().position(|it| *it == suffix)?))
 }
 
-/// A segment whose three objects are there, and fit each other.
+/// A remote segment whose three objects exist and are consistent.
 pub(super) struct Whole {
     pub(super) offsets: Range<i64>,
-    /// Each with the leader epoch of its batch.
+    /// The records by offset, each with the leader epoch of its batch.
     pub(super) records: BTreeMap<i64, (i32, Record)>,
 }
 
@@ -51,17 +51,17 @@ impl Whole {
     }
 }
 
-/// What the store has of one partition, by the IDs of the segments.
+/// A partition's remote objects, by segment ID.
 #[derive(Default)]
 pub(super) struct Objects {
     pub(super) all: BTreeMap<Uuid, [Option<Bytes>; 3]>,
     pub(super) whole: BTreeMap<Uuid, Whole>,
-    /// No whole segment has ever reached this offset.
+    /// The exclusive end offset of all complete segments ever uploaded.
     pub(super) uploaded_below: i64,
 }
 
 impl Objects {
-    /// Notes that an object was written or deleted. Returns its segment as it was, if that was whole.
+    /// Records that an object was written or deleted. Returns its previous segment, if complete.
     pub(super) fn set(&mut self, id: Uuid, place: usize, content: Option<Bytes>) -> Option<Whole> {
         let (before, objects) = (self.whole.remove(&id), self.all.entry(id).or_default());
         objects[place] = content;

@@ -1,4 +1,4 @@
-//! Holds what the clients were told against the ledgers.
+//! Checks the results that clients observed against the committed records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,9 @@ use crate::violation::require;
 
 #[derive(Default)]
 pub(super) struct Reports {
-    /// What was acknowledged or read since the last calm, with the invariant that it rests on.
+    /// The records acknowledged or read since the last convergence, each with its invariant.
     unchecked: Vec<(Place, String, &'static str)>,
-    /// The places that the group of readers has read, and those that the auditor has.
+    /// The positions read by the consumer group, and by the final audit consumer.
     read: BTreeSet<Place>,
     audited: BTreeSet<Place>,
     /// The highest offsets that the readers have committed, and the records that they read again.
@@ -96,7 +96,7 @@ impl Reports {
         Ok(())
     }
 
-    /// Checks what rests on several partitions: transactions and the offsets of groups.
+    /// Checks the invariants that span partitions: transactions and group offsets.
     pub(super) fn check_groups(&self, ledgers: &[&Ledger]) -> Result<()> {
         let again = self.read_again.iter().find(|place| [INPUT, OUTPUT].contains(&&*place.topic));
         require!(again.is_none(), "committed_offsets_stay", "the readers got {again:?} again");

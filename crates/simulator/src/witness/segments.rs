@@ -1,4 +1,4 @@
-//! Reads a log from its files, without the node's own code for that.
+//! Reads a log from its files, independently of the broker's code.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -29,12 +29,11 @@ pub(super) struct Record {
     pub(super) value: Option<Bytes>,
 }
 
-/// Records by their offsets.
 pub(super) type Records = BTreeMap<i64, Record>;
 
-/// Returns the valid batches that end at `from` or later, by their base offsets. Each segment counts
-/// up to its first invalid batch. A compacted segment counts from when it is complete. The
-/// `damage` that the simulator has made is seen through, but not a copy of it.
+/// Returns the valid batches that end at `from` or later, by their base offsets. Each segment
+/// counts up to its first invalid batch. A compacted segment counts from when it is complete.
+/// Injected `damage` is undone first, but replicated copies of it are not.
 pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTreeMap<i64, Bytes> {
     let segment = |path: PathBuf| {
         let (base_offset, suffix) = path.file_name()?.to_str()?.split_once('.')?;
@@ -76,8 +75,7 @@ pub(super) fn records_of(batch: &Bytes) -> Vec<(i64, Record)> {
     records.collect()
 }
 
-/// Returns the directories that hold a partition. While it moves, these can be two, or only the
-/// copy.
+/// Returns a partition's directories: the current log, a future replica, or both.
 pub(super) fn directories(log_dirs: &[PathBuf], topic: &str, topic_id: Uuid, partition: i32) -> Vec<PathBuf> {
     let name = format!("{topic}-{partition}");
     let is_of_topic = |path: &PathBuf| is_of_topic(path, topic_id);
@@ -126,7 +124,7 @@ pub(super) fn last_offset(segment: &Path) -> Option<i64> {
     batches.last().filter(|_| is_whole).map(|batch| batch.header().last_offset())
 }
 
-/// Returns the directories in which a node keeps committed records that it had to cut.
+/// Returns the directories in which a node quarantines committed records that it truncated.
 pub(super) fn set_aside(log_dirs: &[PathBuf]) -> Vec<PathBuf> {
     log_dirs.iter().flat_map(|log_dir| list(log_dir)).map(|stray| stray.join("cut")).filter(|cut| cut.is_dir()).collect()
 }

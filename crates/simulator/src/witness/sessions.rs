@@ -1,4 +1,4 @@
-//! Follows what one connection fetches, and finds records and partitions that a leader passes over.
+//! Tracks a connection's fetch session, to detect skipped records and starved partitions.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,7 +15,7 @@ const FULL_EPOCHS: [i32; 2] = [-1, 0];
 pub(super) enum Omission {
     /// The response has batches beyond these offsets, and none for them.
     Skipped(Range<i64>),
-    /// So many responses in a row had records of other partitions only.
+    /// `times` consecutive responses had records of other partitions only.
     Starved { offset: i64, times: usize },
     /// The response says that the log does not have this offset.
     OutOfRange(i64),
@@ -64,8 +64,8 @@ impl Session {
                 }
             }
         }
-        // In Kafka every partition that gets records goes behind those that got none, so a turn comes
-        // within as many responses as there are partitions.
+        // Kafka moves each served partition to the back, so every partition is served within as
+        // many responses as there are partitions.
         let patience = 2 * self.wanted.len() + 2;
         for (key, wanted) in &mut self.wanted {
             let waits = wanted.offset < wanted.readable_below && !served.contains(key);

@@ -1,4 +1,4 @@
-//! What the share group has acquired, got and accepted of [`INPUT`].
+//! Tracks which records of [`INPUT`] the share group has acquired, received and accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -6,12 +6,11 @@ use std::ops::RangeInclusive;
 use super::ledger::Ledger;
 use crate::load::{DELIVERY_COUNT_LIMIT, INPUT};
 
-/// A partition and an offset.
 type Spot = (i32, i64);
 
 #[derive(Default)]
 pub(super) struct Shares {
-    /// The group begins at the end of a partition, so it is owed the records from here on.
+    /// The first offset acquired per partition. The group must receive all records from there on.
     first_acquired: BTreeMap<i32, i64>,
     /// The records that a member has got, and those that were acquired as often as the limit allows.
     pub(super) delivered: BTreeSet<Spot>,
@@ -21,7 +20,7 @@ pub(super) struct Shares {
 }
 
 impl Shares {
-    /// A former leader that is cut off hands out what it still takes for available, as in Kafka.
+    /// Records an acquisition. As in Kafka, an isolated former leader may deliver from stale state.
     pub(super) fn acquired(&mut self, partition: i32, offsets: RangeInclusive<i64>, delivery_count: i16, is_leader: bool) {
         let (first, last) = offsets.clone().into_inner();
         self.first_acquired.entry(partition).and_modify(|offset| *offset = first.min(*offset)).or_insert(first);

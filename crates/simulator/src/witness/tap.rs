@@ -1,5 +1,4 @@
-//! Follows the requests on every connection, and takes from the responses what a node claims to be
-//! committed.
+//! Decodes the traffic on every connection, and extracts what each node reports as committed.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -18,7 +17,7 @@ use crate::kernel::network::SocketId;
 /// The ID that stands for the metadata log in a Fetch request.
 const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
-/// The session epoch with which a follower asks its leader to answer the request that waits.
+/// The session epoch with which a follower asks its leader to complete its pending fetch now.
 const HURRY_EPOCH: i32 = -2;
 
 pub(super) enum Claim {
@@ -47,11 +46,11 @@ pub(super) enum Claim {
         id: i32,
         epoch: i64,
     },
-    /// Not a claim, but the sign that the sender installs a snapshot.
+    /// The sender requests a snapshot.
     WantsSnapshot,
-    /// Nor is this: the sender asks its leader to hurry.
+    /// The sender asks its leader to complete its pending fetch now.
     Hurries,
-    /// The sender has left something of a partition out of its answer to a fetch.
+    /// The sender's fetch response omits data of a partition.
     Omitted((Uuid, i32), Omission),
     /// The sender answers a fetch with these batches. A reader of committed records gets the producer
     /// and the first offset of each aborted transaction too.
@@ -69,7 +68,7 @@ pub(super) enum Claim {
     },
 }
 
-/// A request that matters.
+/// A pending request whose response must be inspected.
 enum Asked {
     Produce(Bytes),
     Fetch(Box<FetchRequest>),

@@ -1,9 +1,8 @@
-//! The rule of tiered storage: every committed record within retention is on the disks or whole in
-//! the store and is read at its offset, aborted ones never, and in the end the bucket holds nothing
-//! else.
+//! Tiered storage invariants: every retained committed record is local or in a complete remote
+//! segment and is served at its offset, aborted records are never read, and the bucket ends up with
+//! nothing else.
 //!
-//! The witness takes what is stored from files and objects, and what may go from the topic's
-//! configs. The nodes' list of segments excuses nothing.
+//! The checks use only files, objects and topic configs, and do not trust remote log metadata.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +23,7 @@ use super::{Key, Node, Witness, objects};
 use crate::load::{OUTPUT, REMOTE_METADATA};
 use crate::violation::{Violation, require};
 
-/// Where a cluster keeps its marker and its backups.
+/// The bucket prefixes for a cluster's ownership marker and its backups.
 const OWN_FOLDERS: [&str; 2] = ["ottla/", "ottla-backup/"];
 
 const COPY_FINISHED: i8 = 1;
@@ -33,8 +32,8 @@ const COPY_FINISHED: i8 = 1;
 type Aborted = [(i64, i64)];
 
 impl Ledger {
-    /// Takes the configs of a topic that is or was tiered. One that was taken back counts until the
-    /// cluster is calm, because a broker may not know yet.
+    /// Applies the configs of a topic that is or was tiered. A reverted config applies until the
+    /// cluster converges, because a broker may lag.
     pub(super) fn follow_tier_configs(&mut self, is_tiered: bool, limits: Limits, is_calm: bool) {
         let known = self.retention.limits;
         let lower = |one: Option<i64>, other: Option<i64>| one.into_iter().chain(other).min();
@@ -49,8 +48,8 @@ impl Ledger {
         self.deletable_below = self.retention.first_retained(self.deletable_below.max(dropped_below), now_ms);
     }
 
-    /// Returns what the store has of a replica's history in a range. Where the replica has no epochs,
-    /// the committed records count.
+    /// Returns the remote records in a range that match a replica's leader epochs or, where it has
+    /// none, the committed records.
     pub(super) fn remote_records(&self, offsets: Range<i64>, epochs: &BTreeMap<i64, i32>) -> Records {
         let own = self.objects.records(offsets).filter(|&(offset, epoch, record)| match epochs.range(..=offset).next_back() {
             Some((_, &own_epoch)) => epoch == own_epoch,
@@ -72,7 +71,7 @@ impl Ledger {
         }
     }
 
-    /// Notes that an object was written or deleted, and returns what the summary counts for that.
+    /// Records that an object was written or deleted. Returns the coverage counter to increment.
     fn object_changed(&mut self, id: Uuid, place: usize, content: Option<Bytes>) -> Option<&'static str> {
         match (self.objects.set(id, place, content), self.objects.whole.contains_key(&id)) {
             (None, true) => Some("uploads"),
@@ -92,7 +91,7 @@ impl Ledger {
         }
     }
 
-    /// Holds batches from the store against the ledger. A reader of committed records gets `aborted`.
+    /// Checks remotely read batches against the ledger. `aborted` is set for `read_committed`.
     fn check_remote_read(&mut self, node: i32, batches: &Bytes, aborted: Option<&Aborted>) {
         let mut read = Records::new();
         for batch in Batches::new(batches).map_while(Result::ok) {
@@ -117,11 +116,11 @@ impl Ledger {
         }
     }
 
-    /// Returns a segment that a tiered partition at rest must not have in the store, and why.
+    /// Returns a remote segment that should be gone once the partition is idle, and why.
     fn leftover(&self, is_listed: impl Fn(&Uuid) -> bool) -> Option<(Uuid, &'static str)> {
         self.objects.all.keys().find_map(|id| {
             let Some(whole) = self.objects.whole.get(id) else { return Some((*id, "is not whole")) };
-            // As in Kafka, the segments of a lost history stay until the log start has passed them.
+            // As in Kafka, segments of a divergent log remain until the log start passes them.
             let is_foreign = whole.records.iter().any(|(offset, (_, record))| self.records.get(offset) != Some(record));
             let has_expired = self.retention.limits.ms.is_some() && whole.offsets.end <= self.deletable_below;
             let reasons = [
@@ -145,7 +144,7 @@ impl Witness {
         self.ledgers.get(&key).is_some_and(|ledger| ledger.was_tiered)
     }
 
-    /// Returns the retained offsets that a replica has left to the store, of each partition with any.
+    /// Returns, per partition, the retained offsets that some replica has only in remote storage.
     pub(crate) fn offloaded(&self) -> BTreeMap<Key, Range<i64>> {
         let ranges = self.ledgers.iter().filter(|(key, _)| self.exists(**key)).filter_map(|(&key, ledger)| {
             Some((key, *ledger.records.range(ledger.deletable_below..).next()?.0..ledger.offloaded_below.min(ledger.end())))
@@ -153,7 +152,7 @@ impl Witness {
         ranges.filter(|(_, offsets)| !offsets.is_empty()).collect()
     }
 
-    /// Looks at an object after a request that may have changed it.
+    /// Checks an object after a request that may have changed it.
     pub(crate) fn object_changed(&mut self, name: &str, content: Option<Bytes>) {
         if let Some((key, id, place)) = objects::locate(name)
             && let Some(ledger) = self.ledgers.get_mut(&key)
@@ -182,7 +181,7 @@ impl Witness {
         }
     }
 
-    /// Looks at a log from which a node has taken a segment.
+    /// Checks a log after a node has removed one of its segments.
     pub(crate) fn segment_left(&mut self, node: &Node, segment: &Path) {
         if let Some((directory, base_offset)) = segment.parent().zip(segments::base_offset(segment))
             && let Some(ledger) = self.ledger_in(directory).filter(|ledger| ledger.was_tiered)
@@ -192,7 +191,7 @@ impl Witness {
         }
     }
 
-    /// Looks at a new segment. If it is the only one and has earlier epochs, it completes a rebuild.
+    /// Checks a new segment. If it is the only one and has earlier epochs, it completes a rebuild.
     pub(crate) fn segment_came(&mut self, node: &Node, segment: &Path) {
         if let Some(directory) = segment.parent()
             && let Some(ledger) = self.ledger_in(directory).filter(|ledger| ledger.was_tiered)
@@ -216,7 +215,7 @@ impl Witness {
             && self.base_offsets(node, key).first().is_some_and(|&local_start| offset < local_start)
     }
 
-    /// Looks at batches that a node has given to a consumer.
+    /// Checks batches that a node has returned to a consumer.
     pub(super) fn served(&mut self, node: &Node, key: Key, batches: &Bytes, aborted: Option<&Aborted>, counts_as: &'static str) {
         if batches.first_chunk().is_some_and(|first| self.is_remote(node, key, i64::from_be_bytes(*first))) {
             self.ledgers.entry(key).and_modify(|ledger| ledger.check_remote_read(node.id, batches, aborted));
@@ -227,8 +226,8 @@ impl Witness {
         }
     }
 
-    /// Checks that the store continues a calm leader's disk without a hole. A permitted loss takes
-    /// the end of a log, and so does not excuse one.
+    /// Checks for a gap between a converged leader's remote and local log. A permitted data loss
+    /// only affects the end of a log, so it cannot explain one.
     pub(super) fn check_tiers_meet(&mut self, leader: &Node, key: Key, records: &Records) -> Result<()> {
         let local_start = self.base_offsets(leader, key).first().copied().unwrap_or(0);
         let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.was_tiered) else { return Ok(()) };
@@ -259,7 +258,7 @@ impl Witness {
         states
     }
 
-    /// Returns what the bucket of a cluster at rest lacks, or has too much.
+    /// Returns a violation if an idle cluster's bucket has missing or orphaned objects.
     pub(crate) fn unfinished_tiering(&self, nodes: &[Node]) -> Option<Violation> {
         let surplus = |detail: String| Violation { invariant: "the_bucket_holds_nothing_else", detail };
         let (image, states) = (self.image(), self.announced_states());

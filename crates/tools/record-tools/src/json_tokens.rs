@@ -1,5 +1,5 @@
-//! Cuts JSON into its tokens as they are written, so that digits, escapes, the order of names and
-//! repeated names all stay. serde_json decides what is JSON; nothing here recurses.
+//! A non-recursive JSON tokenizer that preserves digits, escapes, key order and duplicate keys.
+//! Validation is left to serde_json.
 
 use serde::de::IgnoredAny;
 
@@ -8,7 +8,7 @@ pub(crate) fn is_json(text: &str) -> bool {
     serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
-/// The tokens of a text that is JSON. The first byte of a token tells its kind.
+/// An iterator over the tokens of valid JSON. A token's first byte indicates its kind.
 pub(crate) struct Tokens<'a>(&'a str);
 
 impl<'a> Tokens<'a> {

@@ -44,8 +44,7 @@ impl Latencies {
         self.max_us as f64 / 1e3
     }
 
-    /// Returns the latency in microseconds that `percent` of the records do not exceed, or 0 if
-    /// there are no records.
+    /// Returns the given percentile of the latencies in microseconds, or 0 if there are none.
     pub(crate) fn percentile_us(&self, percent: f64) -> u64 {
         // The histogram returns the upper end of a bucket, which may be above the largest latency.
         self.histogram.value_at_percentile(percent).min(self.max_us)
@@ -64,8 +63,7 @@ impl Latencies {
     }
 }
 
-/// Formats a percentile in milliseconds, either as a whole number as Kafka's tools do, or with
-/// decimal places.
+/// Formats microseconds as milliseconds: `whole` as in Kafka's tools, or with decimals.
 pub(crate) fn milliseconds(us: u64, whole: bool) -> String {
     if whole { (us / 1000).to_string() } else { fixed(us as f64 / 1e3, 3) }
 }

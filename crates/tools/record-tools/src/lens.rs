@@ -1,5 +1,4 @@
-//! Does the work of `ottla browse` and the console for each record: decodes it by its schema or by
-//! a deserializer, and tests a search.
+//! Decodes and searches records for `ottla browse` and the web console.
 
 use std::time::{Duration, Instant};
 
@@ -15,16 +14,16 @@ use crate::query::Query;
 use crate::schema_options::PARTS;
 use crate::to_print::{Shown, ToPrint};
 
-/// How long a registry that has failed is left alone, so that records do not keep waiting for it.
+/// The backoff after a schema registry failure, so that not every record waits for it.
 const PAUSE_AFTER_OUTAGE: Duration = Duration::from_secs(30);
 
-/// What the user searches for. It is valid, and can be sent to another thread.
+/// A validated search, which can be sent to another thread.
 #[derive(Clone)]
 pub struct Search {
     typed: String,
     /// `None` for a condition or a key.
     pattern: Option<Regex>,
-    /// How the text stands for the bytes of a key, if this is a search for one.
+    /// For a key search, the deserializer that maps the search string to key bytes.
     key: Option<Deserializer>,
 }
 
@@ -42,7 +41,7 @@ impl Search {
         Ok(Search { typed: text.to_owned(), pattern: Some(pattern), key: None })
     }
 
-    /// Finds the records of one key, as `--key` does. Returns `None` if no key has this text.
+    /// Matches one key, like `--key`. Returns `None` if `text` is invalid for the deserializer.
     pub fn key(text: &str, deserializer: Deserializer) -> Option<Search> {
         deserializer.bytes_of(text).map(|_| Search { typed: text.to_owned(), pattern: None, key: Some(deserializer) })
     }
@@ -61,7 +60,7 @@ impl Search {
     }
 }
 
-/// What the key and the value of the current record have become.
+/// The decoded key and value of the current record.
 struct Parts {
     decoding: Option<Decoding>,
     /// Whether `decoding` has the current record.
@@ -70,7 +69,7 @@ struct Parts {
     /// What the deserializers of numbers and booleans have written.
     texts: [Vec<u8>; 2],
     shown: [Shown; 2],
-    /// Why a deserializer has refused its part.
+    /// Why a deserializer rejected the key or value.
     misfit: Option<String>,
 }
 
@@ -109,7 +108,7 @@ impl Parts {
     }
 }
 
-/// Looks at one record after the other.
+/// Decodes records one at a time, and tests them against a search.
 pub struct Lens {
     parts: Parts,
     /// When and why the registry has failed last.
@@ -125,8 +124,8 @@ impl Lens {
         Lens::with_deserializers(registry, search, [None; 2])
     }
 
-    /// Asks for no schema of a key or value that has a deserializer. Those of numbers and booleans
-    /// turn it into JSON, and all others leave its bytes.
+    /// A key or value with a deserializer skips schema decoding. Number and boolean deserializers
+    /// produce JSON; the others keep the bytes.
     pub fn with_deserializers(registry: Option<&Registry>, search: Option<&Search>, deserializers: [Option<Deserializer>; 2]) -> Lens {
         let condition = search.filter(|search| search.is_condition());
         let options = CodecOptions { plain_json: true, bare_values: condition.is_some(), ..CodecOptions::default() };
@@ -146,7 +145,7 @@ impl Lens {
         }
     }
 
-    /// Makes this record the current one. Returns false if [`Lens::decode_waiting`] has to follow.
+    /// Decodes a record. Returns false if [`Lens::decode_waiting`] must fetch its schemas.
     pub fn decode(&mut self, record: &ConsumerRecord) -> bool {
         self.parts.read(record) || self.outage.as_ref().is_some_and(|(at, _)| at.elapsed() < PAUSE_AFTER_OUTAGE)
     }
@@ -162,7 +161,7 @@ impl Lens {
         }
     }
 
-    /// Returns the current record with JSON in the place of what was decoded.
+    /// Returns the current record with its decoded parts replaced by JSON.
     pub fn view<'a>(&'a self, record: &'a ConsumerRecord) -> ToPrint<'a> {
         self.parts.view(record)
     }
@@ -187,7 +186,7 @@ impl Lens {
         self.outage.as_ref().map(|(_, why)| why.as_str())
     }
 
-    /// Takes what is new to say about records that were decoded, such as a rule that was not run.
+    /// Drains the decoders' pending warnings, such as about a schema rule that was not applied.
     pub fn notices(&self) -> Vec<String> {
         self.parts.decoding.iter().flat_map(Decoding::notices).map(|notice| notice.text).collect()
     }
@@ -210,7 +209,7 @@ impl Lens {
             })
     }
 
-    /// Returns why the condition cannot go on.
+    /// Returns why evaluating the search condition was aborted, if it was.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }

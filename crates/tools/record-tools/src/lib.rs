@@ -1,6 +1,5 @@
-//! The tools that do work for each record: console producers and consumers, performance tests,
-//! `kafka-dump-log`, and the parts of `ottla copy` and `ottla browse` that touch records. This crate
-//! has no API: any release may change all of it.
+//! The tools that process individual records: console producers and consumers, performance tests,
+//! `kafka-dump-log`, and the record paths of `ottla copy` and `ottla browse`. Not public API.
 //!
 //! They stand apart from `ottla-tools` because they are optimized for speed, and the other tools
 //! for size, which compiles faster. The invariants of that crate hold here too.

@@ -1,5 +1,4 @@
-//! Implements `--print-metrics`, which prints what a tool knows about its client, under the names
-//! of Kafka's metrics.
+//! Implements `--print-metrics`, which prints client statistics under Kafka's metric names.
 //!
 //! Our client keeps no metrics of its own, so these are only the few values that the tool itself
 //! counts. Source: `ToolsUtils.printMetrics`.

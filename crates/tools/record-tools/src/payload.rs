@@ -29,8 +29,7 @@ impl SplittableRandom {
         loop {
             let drawn = self.next_u32() >> 1;
             let number = drawn % bound;
-            // The last run of `bound` numbers below 2^31 is incomplete, and would make small
-            // numbers more likely.
+            // Reject draws from the last, incomplete block below 2^31, to avoid modulo bias.
             if drawn - number <= (1 << 31) - bound {
                 return number;
             }
@@ -94,8 +93,7 @@ pub(crate) struct Letters {
 impl Letters {
     const POOL: usize = 4 << 20;
 
-    /// Creates records of `size` bytes. With `fresh` none is used again. `batch_size` is the
-    /// producer's.
+    /// With `fresh`, no record is reused. `size` and the producer's `batch_size` are in bytes.
     pub(crate) fn new(seed: u64, size: usize, batch_size: usize, fresh: bool) -> Letters {
         let pool = Letters::POOL.max(batch_size.saturating_mul(2));
         let distinct = if fresh { 0 } else { pool.div_ceil(size.max(1)) };

@@ -1,8 +1,8 @@
-//! Shows a key, a value or a header as people read it: JSON in its parts, text as text, and all
-//! other bytes as hex. The result is pieces of text with a kind, which the caller colours.
+//! Renders a key, value or header for people: JSON as tokens, text as text, and other bytes as hex.
+//! Each piece of output has a kind, by which the caller colours it.
 //!
-//! Invariant: a piece contains no character that a terminal obeys, except for the pieces of the
-//! kinds [`Kind::Break`] and [`Kind::Tab`]. Of JSON only the blanks between tokens change.
+//! Invariant: only [`Kind::Break`] and [`Kind::Tab`] pieces contain terminal control characters. In
+//! JSON, only the whitespace between tokens changes.
 
 use ottla_wire::common::inert;
 
@@ -13,7 +13,7 @@ use crate::json_tokens::{Tokens, is_json};
 const INDENTATION: &str = "                                                                ";
 const INDENT: usize = 2;
 
-/// What a piece of text is.
+/// The syntax class of a piece of output, for colouring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Text that is not JSON, and the brackets, commas and blanks of JSON.
@@ -26,7 +26,7 @@ pub enum Kind {
     Literal,
     /// Bytes that are not text, as in `0x00ff`.
     Hex,
-    /// What stands for a control character in text, as in `\u001b`.
+    /// An escaped control character, such as `\u001b`.
     Escape,
     /// A line feed. Only [`Layout::Indented`] has it.
     Break,

@@ -39,7 +39,6 @@ use serde_json::{Map, Value};
 use crate::json_tokens::Tokens;
 use crate::to_print::{Shown, ToPrint};
 
-/// A record to write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecordToWrite<'a> {
     pub(crate) topic: &'a str,
@@ -49,8 +48,7 @@ pub(crate) struct RecordToWrite<'a> {
     pub(crate) timestamp: i64,
     pub(crate) timestamp_type: TimestampType,
     pub(crate) leader_epoch: Option<i32>,
-    /// How often the record was delivered. Only records that were read through a share group have
-    /// it.
+    /// How often the record was delivered, if it was read through a share group.
     pub(crate) delivery_count: Option<i16>,
     pub(crate) headers: &'a [RecordHeader],
     pub(crate) key: Option<&'a [u8]>,
@@ -88,8 +86,7 @@ pub(crate) enum RecordJsonError {
 }
 
 impl RecordJsonError {
-    /// Returns whether the text may still be valid, either together with the following lines or as
-    /// several records.
+    /// Returns whether the input may still be valid as a multi-line record or as several records.
     pub(crate) fn may_go_on(&self) -> bool {
         match self {
             RecordJsonError::Syntax { reason, .. } => reason.starts_with("EOF ") || reason.starts_with("trailing characters"),
@@ -102,7 +99,7 @@ impl RecordJsonError {
 /// The fields of a record that a producer uses.
 const FIELDS: [&str; 6] = ["key", "value", "headers", "topic", "partition", "timestamp"];
 
-/// The names that `kcat -J` has for some fields, each with ours.
+/// The field names of `kcat -J`, each with the equivalent name here.
 const KCATS: [(&str, &str); 3] = [("payload", "value"), ("ts", "timestamp"), ("tstype", "timestampType")];
 
 /// The fields of an object in their order, including those that are repeated.
@@ -269,16 +266,16 @@ pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<Recor
             _ => return Err(RecordJsonError::Unknown { line, field: excerpt(&field) }),
         }
     }
-    // A lenient schema would take the text that stands for the bytes as data.
+    // A lenient schema would otherwise encode the exported form of the bytes as data.
     if let Some(part) = (0..2).find(|part| by_schema[*part] && holds_bytes[*part] && !was_decoded[*part]) {
         let reason = "it was exported as bytes; send it without a schema, or export it with --decode always".to_owned();
         return Err(RecordJsonError::Invalid { line, field: ["key", "value"][part].to_owned(), reason });
     }
-    // A schema can have null as a value, which is not a deletion.
+    // A null that was decoded by a schema is a value, not a tombstone.
     for (part, _) in [&mut record.key, &mut record.value].into_iter().zip(was_decoded).filter(|(_, was_decoded)| *was_decoded) {
         part.get_or_insert(Bytes::from_static(b"null"));
     }
-    // If the value could be missing, a mistake could look like a deletion.
+    // The value is required, so that a mistake cannot produce a tombstone.
     if has_value { Ok(record) } else { Err(RecordJsonError::Missing { line, field: "value".to_owned() }) }
 }
 
@@ -381,7 +378,7 @@ impl At {
     fn headers(self, value: Value) -> Result<Vec<RecordHeader>, RecordJsonError> {
         let headers = match value {
             Value::Null => return Ok(Vec::new()),
-            // kcat lists names and values in turn.
+            // kcat writes headers as a flat list of alternating names and values.
             Value::Array(items) if items.first().is_some_and(Value::is_string) && items.len().is_multiple_of(2) => {
                 items.chunks(2).map(|pair| serde_json::json!({"key": pair[0], "value": pair[1]})).collect()
             }

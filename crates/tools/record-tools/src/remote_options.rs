@@ -69,7 +69,7 @@ fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
     });
 }
 
-/// Adds the next step to an error.
+/// Adds advice on how to fix it to a remote storage error.
 pub fn explained(error: RemoteError) -> anyhow::Error {
     let failure = Failure::new(error.to_string());
     match error {

@@ -14,13 +14,13 @@ use ottla_serdes::internal::{LocalSchema, Part, References, Registry, URL, load_
 
 pub(crate) type Properties = BTreeMap<String, String>;
 
-/// The order of all pairs that have one item for keys and one for values.
+/// The index order of all `[key, value]` arrays.
 pub(crate) const PARTS: [Part; 2] = [Part::Key, Part::Value];
 
-/// The registry that Confluent's tools ask if nothing names one.
+/// The default schema registry URL of Confluent's tools.
 const CONFLUENTS_URL: &str = "http://localhost:8081";
 
-/// The beginnings of the properties of Confluent's serializers that these tools do not implement.
+/// The prefixes of the properties of Confluent's serializers that these tools do not implement.
 const UNSUPPORTED: &[&str] = &[
     "avro.",
     "context.name.strategy",
@@ -123,7 +123,7 @@ pub(crate) fn refuse_unsupported(properties: &mut Properties) -> Result<(), Usag
     }
 }
 
-/// Returns the registry of this call. Confluent's tools have one even if nothing names it.
+/// Returns the configured schema registry. Confluent's tools fall back to a default URL.
 pub(crate) fn registry(
     session: &mut Session,
     options: &Options,
@@ -139,7 +139,6 @@ pub(crate) fn registry(
     schema_registry::find(session, options, &own)
 }
 
-/// Returns whether a flag about the registry was given.
 pub(crate) fn has_registry_flag(options: &Options) -> bool {
     schema_registry::FLAGS.iter().any(|flag| options.has(flag))
 }

@@ -4,7 +4,7 @@
 //! `kafka-console-consumer --format` prints records by a template, and
 //! `kafka-console-producer --format` reads them by one.
 
-/// What stands for the null value of a header, as in kcat, unless the user sets a marker for nulls.
+/// How a null header value is written, as in kcat, unless the user sets a null marker.
 pub(crate) const NULL_HEADER: &str = "NULL";
 
 /// A part of a record.
@@ -51,7 +51,7 @@ pub(crate) enum Part {
     Field(Field),
 }
 
-/// Parses a template into parts. There are never two texts next to each other.
+/// Parses a template into fields and literals. Adjacent literals are merged.
 pub(crate) fn parse(template: &str) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
     let mut text = Vec::new();

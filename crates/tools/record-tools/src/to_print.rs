@@ -1,11 +1,10 @@
-//! A record as formatters and queries see it: borrowed, and with JSON in the place of a key or value
-//! that was decoded.
+//! A borrowed record for formatters and queries, with decoded keys and values replaced by JSON.
 
 use bytes::Bytes;
 use ottla_client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 use ottla_serdes::internal::SchemaId;
 
-/// What stands in the place of a key or value.
+/// Whether a key or value holds raw bytes or decoded JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shown {
     Bytes,

@@ -1,4 +1,4 @@
-//! The ways in which a client names its Kerberos login, and what it says about each mistake.
+//! Tests of a client's Kerberos configuration and its error messages.
 
 use super::*;
 
@@ -77,14 +77,14 @@ fn each_mistake_of_a_client_gets_one_line() {
         ("sasl.mechanism=GSSAPI".to_owned(), "kinit"),
         (jaas("useTicketCache=true ticketCache=old"), "kinit"),
         (jaas("principal=alice"), "neither a keytab nor a ticket cache"),
-        (jaas("keyTab=\"alice.keytab\""), "keyTab counts only with useKeyTab=true"),
+        (jaas("keyTab=\"alice.keytab\""), "keyTab takes effect only with useKeyTab=true"),
         (jaas("useKeyTab=true keytab=\"alice.keytab\""), "write keyTab"),
         (jaas("useKeyTab=true keyTab=\"missing.keytab\""), "missing.keytab"),
         (jaas("useKeyTab=true keyTab=\"both.keytab\""), "name one as the principal"),
         (jaas("useKeyTab=true keyTab=\"bob.keytab\" principal=alice"), "bob@EXAMPLE.COM"),
         (jaas("useKeyTab=true keyTab=\"bob.keytab\""), "bob@EXAMPLE.COM"),
         (jaas(&format!("{BY_KEYTAB} isInitiator=false")), "only accepts logins"),
-        (jaas(&format!("{BY_KEYTAB} renewTGT=true")), "renewTGT counts only with useTicketCache=true"),
+        (jaas(&format!("{BY_KEYTAB} renewTGT=true")), "renewTGT takes effect only with useTicketCache=true"),
         (jaas(&format!("{BY_KEYTAB} serviceName=a")) + "\nsasl.kerberos.service.name=b", "contradicts serviceName"),
         (format!("{alice}\nsasl.kerberos.service.name=kafak"), "kafak/localhost"),
         (format!("{alice}\nsasl.kerberos.ticket.renew.jitter=7"), "sasl.kerberos.ticket.renew.jitter: 7 is not between 0 and 1"),

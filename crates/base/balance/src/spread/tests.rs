@@ -170,7 +170,7 @@ fn an_emptied_broker_costs_only_its_own_bytes_and_leaves_the_others_even() {
 
 #[test]
 fn the_cost_of_a_partition_does_not_grow_with_their_number() {
-    // Broker 7 can take replicas only from its own rack, so most looks find nothing to move.
+    // Broker 7 can take replicas only from its own rack, so most scans find nothing to move.
     let brokers = brokers(&["a", "b", "c", "a", "b", "c", "a"].map(Some));
     let looks = |count: usize| {
         let mut random = Random::new(1);

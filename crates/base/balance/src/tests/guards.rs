@@ -1,5 +1,5 @@
-//! The ways in which balancing could do harm. The model itself refuses an unclean election, another
-//! replication factor, a move without a leader, and the cancellation of a person's move.
+//! Tests of the balancer's safety rules. The cluster model itself fails on an unclean election, a
+//! changed replication factor, a leaderless move, or cancelling an operator's move.
 
 use std::time::Duration;
 

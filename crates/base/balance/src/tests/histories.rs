@@ -24,7 +24,7 @@ fn check(holds: bool, failure: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(failure()) }
 }
 
-/// Returns brokers of which the first get most replicas, with some of all that can be wrong.
+/// Returns a random cluster with replicas skewed to the first brokers, and assorted failures.
 fn random_world(random: &mut Random) -> World {
     let (count, racks) = (2 + random.below(6), random.below(4));
     let rack = |at: u64| if racks == 0 { '-' } else { char::from(b'a' + (at % racks) as u8) };
@@ -89,9 +89,9 @@ fn one_plan_mends_what_it_does_not_name_and_a_second_moves_nothing() {
 fn a_balancer_comes_to_rest_and_stays_there_under_load_that_wavers() {
     for_seeds(200, |random| {
         let (mut world, mut balancer) = (random_world(random), Balancer::continuous(Timers::default(), false));
-        // A broker that is down pauses evening until its timer is over.
+        // A down broker pauses balancing until its repair timer expires.
         world.round(&mut balancer, SECOND);
-        // It is at rest when seven hours, after which every timer is over, have brought no move.
+        // Converged means no move for seven hours, which exceeds every timer.
         let mut is_quiet = || {
             world.round(&mut balancer, 420 * MINUTE);
             let is_quiet = balancer.is_idle() && world.round(&mut balancer, 15 * MINUTE).begin.is_empty() && balancer.is_idle();
@@ -108,7 +108,7 @@ fn a_balancer_comes_to_rest_and_stays_there_under_load_that_wavers() {
                 (log.state.size, log.state.rate) = (waver(steady.state.size), waver(steady.state.rate));
             }
             match world.round(&mut balancer, 30 * SECOND).begin.first() {
-                // A volume that has grown too full is relieved at once, and rightly.
+                // Moving replicas off a volume that has become too full is expected.
                 Some(Move { reason: Reason::VolumeFull(_) | Reason::BrokerDown(_) | Reason::Racks, .. }) => return Ok(()),
                 Some(one) => return Err(format!("it moves again: {one:?}")),
                 None => {}

@@ -14,12 +14,12 @@ thread_local! {
     pub(crate) static LOOKS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Counts one look of a planner at a partition.
+/// Counts one partition visit by the planner, to measure its cost.
 pub(crate) fn count_look() {
     LOOKS.set(LOOKS.get() + 1);
 }
 
-/// SplitMix64. The generator of `wire` would make these tests wait for that crate.
+/// SplitMix64. Using the generator in `wire` would add that crate to the tests' build time.
 pub(crate) struct Random(u64);
 
 impl Random {

@@ -1,4 +1,4 @@
-//! What an operator allows and forbids.
+//! Tests of the balancer's modes and limits.
 
 use super::MIB;
 use super::guards::{after, lopsided, ring};

@@ -1,4 +1,4 @@
-//! Each step of a plan, and what it leaves alone.
+//! Tests of each planning step.
 
 use super::MIB;
 use super::world::{Disk, World, hindrances};

@@ -1,5 +1,4 @@
-//! A cluster that obeys a balancer as Kafka's controller would, and fails a test if it is asked for
-//! anything that could do harm.
+//! A model cluster that applies a balancer's requests like Kafka, and panics on unsafe ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +12,7 @@ pub(super) const MINUTE: Duration = Duration::from_secs(60);
 #[derive(Clone, Default)]
 pub(super) struct Disk {
     pub(super) total: u64,
-    /// The bytes of other programs.
+    /// The bytes used by files other than replicas.
     pub(super) other: u64,
     pub(super) is_offline: bool,
     pub(super) is_cordoned: bool,
@@ -83,7 +82,7 @@ impl World {
         self.settle();
     }
 
-    /// Makes the ISRs and the leaders follow the brokers and their disks.
+    /// Updates ISRs and leaders to match the state of brokers and disks.
     pub(super) fn settle(&mut self) {
         for Log { state, disks, .. } in &mut self.logs {
             let is_offline = |id: &i32| self.machines[id].disks[disks[id]].is_offline;
@@ -135,7 +134,7 @@ impl World {
         &mut self.logs[at]
     }
 
-    /// Begins a person's reassignment.
+    /// Starts a manual reassignment.
     pub(super) fn reassign(&mut self, at: usize, to: &[i32]) {
         let log = &mut self.logs[at];
         log.disks.retain(|id, _| log.state.replicas.contains(id));
@@ -225,7 +224,7 @@ impl World {
         Balancer::once(self.now, &self.view(), false, false).1
     }
 
-    /// Makes a plan as for a person, and carries it out.
+    /// Makes a one-off plan and executes it.
     pub(super) fn rebalance(&mut self) -> Plan {
         let (mut balancer, plan) = Balancer::once(self.now, &self.view(), false, false);
         assert_eq!(self.finish(&mut balancer), []);

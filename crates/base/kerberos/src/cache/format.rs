@@ -4,7 +4,6 @@ use crate::binary::Cursor;
 use crate::messages::{Times, Typed};
 use crate::principal::Principal;
 
-/// What a cache holds.
 pub(crate) struct Contents {
     pub(crate) owner: Principal,
     pub(crate) tickets: Vec<Stored>,

@@ -36,7 +36,7 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
     Ok(Contents { owner, tickets })
 }
 
-/// Returns `None` if the daemon answers with an error, as it does for what it does not have.
+/// Returns `None` if the daemon responds with an error, as it does for missing entries.
 fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<Option<Vec<u8>>> {
     // Version 2.0 of the protocol, and the operation as 16 bits.
     daemon.write_all(&counted32(&[&[2, 0, 0, operation], arguments].concat()))?;

@@ -25,7 +25,7 @@ pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Content
         ("persistent", Some(uid)) => (persistent(uid)?, "_krb".to_owned()),
         ("user", Some(name)) => (user(), format!("_krb_{name}")),
         ("session" | "legacy", Some(name)) | (name, None) => (SESSION, format!("_krb_{name}")),
-        _ => return Err(io::Error::other("only a persistent, user or session keyring outlasts kinit")),
+        _ => return Err(io::Error::other("only a persistent, user or session keyring survives after kinit exits")),
     };
     find(&of_kernel, anchor, &collection, parts.next(), wanted).ok_or_else(|| io::ErrorKind::NotFound.into())
 }
@@ -68,7 +68,7 @@ fn members(keys: Keys<'_>, keyring: i32) -> Option<Vec<Member>> {
 fn find(keys: Keys<'_>, anchor: i32, collection: &str, named: Option<&str>, wanted: Option<&Principal>) -> Option<Contents> {
     let mut caches = members(keys, members(keys, anchor)?.iter().find(|member| member.name == collection)?.id)?;
     let primary = caches.swap_remove(caches.iter().position(|member| member.name == "krb_ccache:primary")?);
-    // The name of the primary cache follows a version.
+    // The primary cache's name comes after a 4-byte version number.
     let name = named.map(str::as_bytes).or_else(|| Cursor(primary.content.get(4..)?).counted32())?;
     let contents = |cache: &Member| {
         let members = members(keys, cache.id)?;
@@ -89,7 +89,7 @@ mod tests {
     use crate::TestKdc;
     use crate::test_kdc::{cached_name, cached_ticket};
 
-    /// The kernel's side is a list here, because containers usually forbid these system calls.
+    /// Mocks the kernel keyring, because containers usually forbid its system calls.
     #[test]
     fn a_collection_gives_the_named_the_wanted_or_the_primary_cache() {
         let kdc = TestKdc::start("A");

@@ -1,5 +1,4 @@
-//! The settings of krb5.conf. The file belongs to every Kerberos program on the machine, so the
-//! settings of others are passed over.
+//! Parses krb5.conf. All Kerberos programs share the file, so unknown settings are ignored.
 
 mod profile;
 #[cfg(test)]
@@ -16,17 +15,17 @@ use crate::error::Error;
 const SYSTEM_FILE: &str = "/etc/krb5.conf";
 const LIBDEFAULTS: &str = "libdefaults";
 
-/// What krb5.conf says.
+/// The settings from krb5.conf.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     profile: Profile,
     pub(crate) clock_skew_secs: i64,
     pub(crate) ticket_lifetime_secs: i64,
-    /// A longer request goes by TCP first.
+    /// Requests larger than this many bytes try TCP before UDP.
     pub(crate) udp_preference_limit: usize,
     /// How long one address of a KDC gets to answer.
     pub(crate) kdc_timeout: Duration,
-    /// How often a datagram is sent in that time.
+    /// How many times a UDP request is sent within `kdc_timeout`.
     pub(crate) max_retries: u32,
     pub(crate) dns_lookup_kdc: bool,
     pub(crate) dns_canonicalize_hostname: bool,
@@ -147,7 +146,7 @@ impl Config {
         self.profile.all(&["capaths", client, service]).into_iter().flat_map(words).filter(|realm| *realm != ".").collect()
     }
 
-    /// Returns the supported types of the list `setting`, for which `permitted_enctypes` stands in.
+    /// Returns the supported encryption types in `setting`, falling back to `permitted_enctypes`.
     pub(crate) fn enctypes(&self, setting: &str) -> Result<Vec<Enctype>, Error> {
         let found = [setting, "permitted_enctypes"].into_iter().find_map(|name| Some((name, self.profile.get(&[LIBDEFAULTS, name])?)));
         let Some((name, list)) = found else { return Ok(Enctype::ALL.to_vec()) };
@@ -169,7 +168,7 @@ impl Config {
     }
 }
 
-/// MIT passes over the missing files of a list. If all are missing, the first is kept for its error.
+/// Skips missing files, as MIT does. If all are missing, keeps the first to report its error.
 fn files(path: Option<&Path>, variable: Option<OsString>) -> Vec<PathBuf> {
     let named: Vec<PathBuf> = match (path, variable.filter(|list| !list.is_empty())) {
         (Some(path), _) => vec![path.to_owned()],

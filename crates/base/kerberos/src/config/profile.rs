@@ -9,11 +9,11 @@ use crate::binary::read_file;
 use crate::error::Error;
 
 const MAX_FILE_BYTES: usize = 4 << 20;
-/// With `MAX_DEPTH` it ends files that include each other.
+/// Together with `MAX_DEPTH`, stops include cycles.
 const MAX_FILES: usize = 1000;
-/// Of includes, and of groups. Real files have three levels of either.
+/// The maximum nesting of includes and of groups. Real files need three levels.
 const MAX_DEPTH: usize = 16;
-/// Each relation holds a copy of the names above it.
+/// Bounds memory, because each relation copies the names of its enclosing groups.
 const MAX_NAME_BYTES: usize = 255;
 const MAX_RELATIONS: usize = 100_000;
 
@@ -30,7 +30,7 @@ impl Profile {
         self.relations.iter().filter(|(names, _)| names == path).map(|(_, value)| value.as_str()).collect()
     }
 
-    /// Returns the first value, which is the one that counts.
+    /// Returns the first value, which takes precedence.
     pub(super) fn get(&self, path: &[&str]) -> Option<&str> {
         self.all(path).first().copied()
     }
@@ -82,7 +82,7 @@ impl Profile {
                 }
                 path = vec![section.trim().to_ascii_lowercase()];
             } else if path.is_empty() {
-                // MIT takes all that stands before the first section for a comment.
+                // MIT treats everything before the first section as a comment.
             } else if line.starts_with('{') {
                 path.push(group.ok_or_else(|| malformed("this { has no name; write NAME = {"))?);
             } else if line.starts_with('}') {
@@ -118,7 +118,7 @@ fn is_included(name: &str) -> bool {
 
 fn unquoted(value: &str) -> String {
     let Some(quoted) = value.strip_prefix('"') else {
-        // MIT and Java keep a comment behind a value as part of it, which no setting here can mean.
+        // Strip trailing comments. MIT and Java keep them in the value, which is never intended.
         let comment = value.match_indices(['#', ';']).find(|(at, _)| value[..*at].ends_with([' ', '\t']));
         return comment.map_or(value, |(at, _)| value[..at].trim_end()).to_owned();
     };

@@ -17,10 +17,10 @@ use self::cts::{Aes, BLOCK};
 pub(crate) use self::enctype::Enctype;
 use crate::error::Error;
 
-/// Java's limit. The number comes in a message that anybody on the network can forge.
+/// Java's limit. The iteration count arrives in an unauthenticated message.
 const MAX_ITERATIONS: u32 = 5_000_000;
 
-/// What a key protects. Each use has keys of its own (RFC 4120, 7.5.1, and RFC 4121, 2).
+/// Key usage numbers, each of which derives its own keys (RFC 4120, 7.5.1, and RFC 4121, 2).
 #[derive(Clone, Copy)]
 pub(crate) enum Usage {
     Timestamp = 1,
@@ -66,8 +66,7 @@ impl Key {
         Ok(Key { enctype, bytes: random::<32>()?[..enctype.key_len()].to_vec() })
     }
 
-    /// Refuses fewer iterations than the default, with which a forged KDC would make the password
-    /// cheap to guess.
+    /// Rejects iteration counts below the default, which would help a fake KDC guess passwords.
     pub(crate) fn from_password(enctype: Enctype, password: &str, salt: &[u8], iterations: Option<u32>) -> Result<Key, Error> {
         let least = enctype.default_iterations();
         let iterations = iterations.unwrap_or(least);
@@ -109,7 +108,7 @@ impl Key {
         [cipher, tag].concat()
     }
 
-    /// Returns `None` if another key made the text, or if it was changed.
+    /// Returns `None` if the key is wrong or the ciphertext was modified.
     pub(crate) fn decrypt(&self, usage: Usage, text: &[u8]) -> Option<Vec<u8>> {
         let (cipher, tag) = text.split_at(text.len().checked_sub(self.enctype.checksum_len()).filter(|len| *len >= BLOCK)?);
         let confounded = Aes::new(&self.key_for(usage, FOR_ENCRYPTION)).decrypt(cipher);

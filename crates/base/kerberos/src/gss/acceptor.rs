@@ -1,7 +1,7 @@
-//! The service's side of establishing a context (RFC 4120, 3.2.3). Its input comes from strangers.
+//! The server side of GSS context establishment (RFC 4120, 3.2.3). Its input is untrusted.
 //!
-//! Like Java in Kafka it does not compare the addresses in a ticket with the peer's, which NAT
-//! changes. It has no use for the PAC, and passes over it with all that is only "if relevant".
+//! Like Java, it does not check a ticket's addresses, which NAT would break. It ignores the PAC and
+//! all other AD-IF-RELEVANT data.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -22,19 +22,18 @@ use crate::principal::Principal;
 
 /// Twice the largest token of Active Directory.
 const MAX_TOKEN_BYTES: usize = 128 << 10;
-/// The most keys that one token makes the service try.
+/// The maximum number of keytab keys tried for one token.
 const MAX_KEYS_TRIED: usize = 8;
 
 /// An option of the request, for user-to-user authentication.
 const USE_SESSION_KEY: u32 = flag(1);
-/// A flag of the ticket.
 pub(super) const TRANSITED_POLICY_CHECKED: u32 = flag(12);
 /// The types of authorization data that a service may ignore: AD-IF-RELEVANT and AD-KDC-ISSUED.
 const OPTIONAL_AUTHORIZATION: [i64; 2] = [1, 4];
 
 static REPLAYS: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
 
-/// The service's side. All acceptors of a process share one replay cache.
+/// The server side of a GSS context. All acceptors in a process share one replay cache.
 pub struct Acceptor {
     config: Arc<Config>,
     permitted: Vec<Enctype>,
@@ -102,7 +101,7 @@ impl Acceptor {
         Ok((context, Some(token::frame(token::REPLY, &reply.seal(&session_key)?))))
     }
 
-    /// Returns the ticket's content, and the name that belongs to the key which opened it.
+    /// Decrypts the ticket. Also returns the principal of the keytab key that decrypted it.
     fn open_ticket(&self, request: &ApRequest) -> Result<(Principal, EncTicketPart), Error> {
         let (named, version) = (&request.service, request.ticket.key_version);
         if let Some(own) = self.principal.as_ref().filter(|own| !own.eq_ignore_case(named)) {
@@ -112,7 +111,7 @@ impl Acceptor {
         let enctype = self.permit(Enctype::require(request.ticket.enctype, &subject)?, &subject)?;
         let mut keys = self.keytab.keys(Some(self.principal.as_ref().unwrap_or(named)))?;
         keys.retain(|entry| entry.key.enctype() == enctype);
-        // Like Java it tries other versions too, because ktpass often writes a wrong one.
+        // Like Java, try other key versions too, because ktpass often writes a wrong one.
         keys.shared_sort_by_key(|entry| Some(entry.version) != version);
         for entry in keys.iter().take(MAX_KEYS_TRIED) {
             if let Some(plain) = request.ticket.open(&entry.key, Usage::Ticket) {

@@ -13,7 +13,7 @@ const SENT_BY_ACCEPTOR: u8 = 1;
 const SEALED: u8 = 2;
 const ACCEPTOR_SUBKEY: u8 = 4;
 
-/// An established context. It takes the peer's tokens once each and in order, as TCP brings them.
+/// An established GSS context. It accepts each of the peer's tokens once and in order.
 #[derive(Debug)]
 pub struct Context {
     pub(super) client: Principal,
@@ -23,8 +23,8 @@ pub struct Context {
     pub(super) has_acceptor_subkey: bool,
     pub(super) next_sent: u64,
     pub(super) next_received: u64,
-    /// Without a reply the acceptor cannot announce its first number. MIT and Java begin with the
-    /// initiator's, and Heimdal and Windows with 0.
+    /// Without mutual authentication the acceptor cannot send its initial sequence number. MIT and
+    /// Java then start at the initiator's, Heimdal and Windows at 0.
     pub(super) may_receive_zero: bool,
 }
 
@@ -37,7 +37,7 @@ impl Context {
         &self.service
     }
 
-    /// Protects `message` against changes. SASL encrypts none of its own, but a peer may.
+    /// Adds integrity protection to `message`. It is not encrypted, although a peer's may be.
     pub fn wrap(&mut self, message: &[u8]) -> Vec<u8> {
         let (flags, usage) = self.direction(self.is_acceptor);
         let mut header = [[5, 4, flags, 0xff, 0, 0, 0, 0], self.next_sent.to_be_bytes()].concat();

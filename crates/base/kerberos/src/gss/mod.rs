@@ -27,5 +27,5 @@ pub(crate) fn fuzz(bytes: &[u8]) {
         next_received: 0,
         may_receive_zero: false,
     };
-    assert!(context.unwrap(bytes).is_err(), "a token was made without the key");
+    assert!(context.unwrap(bytes).is_err(), "a forged token was accepted");
 }

@@ -1,11 +1,11 @@
-//! Remembers the authenticators that were accepted, for as long as their time would let them in.
+//! The replay cache, which remembers accepted authenticators while their timestamps are valid.
 //!
-//! Invariant: what is forgotten is refused. Each removal raises a floor, and no authenticator at or
-//! below a floor is taken. A client that floods the cache raises only its own floor.
+//! Invariant: an evicted authenticator is still rejected. Each eviction raises a timestamp floor,
+//! at or below which nothing is accepted. A flooding client raises only its own floor.
 //!
-//! The cache is in memory, as Java's is, so another process with the same key takes a token again.
-//! With mutual authentication a recording then fails at SASL's last step, which needs a new subkey.
-//! Without it, as Kafka's Java client logs in, nothing of the acceptor's is new: only TLS helps.
+//! As in Java, the cache is in memory, so a token can be replayed to another process with the same
+//! key. With mutual authentication the replay fails at the last SASL step, which needs a new
+//! subkey. Without it (Kafka's Java client), only TLS protects against this.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,10 +15,10 @@ use crate::error::{Error, Kind};
 use crate::messages::Moment;
 use crate::principal::Principal;
 
-/// More than 200 logins a second for the usual five minutes. Beyond it the oldest are forgotten.
+/// Enough for 200 logins per second for five minutes. Beyond it, the oldest entries are evicted.
 const MAX_OF_A_CLIENT: usize = 1 << 16;
-/// Beyond it each login takes the place of its client's oldest. Refusing it would let one user lock
-/// out all, since Active Directory gives tickets for a name in any mix of upper and lower case.
+/// Beyond this, a login evicts its client's oldest entry. Rejecting it would let one user lock out
+/// all others, since Active Directory issues tickets for any casing of a name.
 const MAX_OF_ALL: usize = 1 << 20;
 const SWEEP_SECS: u64 = 10;
 
@@ -27,16 +27,16 @@ pub(super) struct ReplayCache {
     pub(super) max_of_all: usize,
     clients: HashMap<Principal, Seen>,
     len: usize,
-    /// In microseconds, like all floors.
+    /// The timestamp in microseconds at or below which authenticators are rejected.
     floor: i64,
-    /// The most that any acceptor allows.
+    /// The largest clock skew that any acceptor allows.
     skew_secs: i64,
     swept_at: i64,
 }
 
 #[derive(Default)]
 struct Seen {
-    /// The time of each in microseconds, and the beginning of its hash.
+    /// Each authenticator's timestamp in microseconds, and its truncated hash.
     authenticators: BTreeSet<(i64, [u8; 16])>,
     floor: i64,
 }

@@ -187,7 +187,7 @@ fn a_token_is_taken_once_and_only_whole() {
     let (_, token) = Initiator::start(&service.ticket(), true).unwrap();
     service.acceptor.accept(&token).unwrap();
     has(service.acceptor.accept(&token).unwrap_err(), "replay");
-    // A change to a part that nothing protects must not make it a new token either.
+    // Changing an unauthenticated byte must not bypass the replay cache either.
     for at in 0..token.len() {
         let mut changed = token.clone();
         changed[at] ^= 1 << (at % 8);
@@ -234,7 +234,7 @@ fn the_tokens_of_windows_are_read_with_their_rotation_filler_and_first_number() 
     let len = body.len();
     body.rotate_right(200 % len);
     let token = [&header[..], &body].concat();
-    // Nothing protects the rotation, in bytes 6 and 7.
+    // Skip bytes 6 and 7, the rotation count, which has no integrity protection.
     for at in (0..6).chain(8..token.len()) {
         let mut changed = token.clone();
         changed[at] ^= 1 << (at % 8);

@@ -1,5 +1,4 @@
-//! The frame around the tokens that establish a context, and the flags that the first one carries
-//! (RFC 4121, 4.1).
+//! The framing and flags of GSS context establishment tokens (RFC 4121, 4.1).
 
 use crate::asn1::{self, APPLICATION, Value};
 use crate::messages::{Typed, flag};
@@ -11,7 +10,7 @@ pub(super) const REQUEST: u8 = 1;
 pub(super) const REPLY: u8 = 2;
 pub(super) const ERROR: u8 = 3;
 
-/// An option of the request.
+/// The AP-REQ option that requests mutual authentication.
 pub(super) const MUTUAL_REQUIRED: u32 = flag(2);
 
 /// Flags of the context.
@@ -37,7 +36,7 @@ pub(super) fn checksum(flags: u32) -> Typed {
     Typed { kind: CHECKSUM_TYPE, bytes: [&BINDINGS[..], &[0; 16], &flags.to_le_bytes()].concat() }
 }
 
-/// Passes over the channel bindings, as an acceptor does that has none, and over delegated tickets.
+/// Reads the context flags, ignoring channel bindings and delegated credentials.
 pub(super) fn flags(checksum: &Typed) -> Option<u32> {
     let flags = checksum.bytes.strip_prefix(&BINDINGS).filter(|_| checksum.kind == CHECKSUM_TYPE)?.get(16..20)?;
     flags.try_into().ok().map(u32::from_le_bytes)

@@ -44,7 +44,7 @@ pub(super) async fn services(name_servers: &[SocketAddr], name: &str) -> Option<
 }
 
 fn query(name: &str) -> Option<Vec<u8>> {
-    // An id, the wish for recursion, and one question.
+    // The DNS header: a random id, the recursion-desired flag, and one question.
     let mut query = [&random::<2>().ok()?[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0]].concat();
     for label in name.trim_end_matches('.').split('.') {
         query.push(u8::try_from(label.len()).ok().filter(|len| (1..64).contains(len))?);
@@ -57,7 +57,7 @@ fn query(name: &str) -> Option<Vec<u8>> {
 pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
     let mut rest = Cursor(message);
     let (_id, flags, questions, answers, _other_counts) = (rest.u16()?, rest.u16()?, rest.u16()?, rest.u16()?, rest.u32()?);
-    // Only "no error" and "no such name" settle the question.
+    // Only NOERROR and NXDOMAIN are definitive responses.
     if !matches!(flags & 0x800f, 0x8000 | 0x8003) {
         return None;
     }
@@ -78,7 +78,7 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
     Some(found.into_iter().filter(|(_, host, _)| !host.is_empty()).map(|(_, host, port)| (host, port)).collect())
 }
 
-/// Reads a name, whose end may be a pointer into `message`. Pointers can form a circle.
+/// Reads a DNS name, following compression pointers into `message`, which may form a loop.
 fn name<'a>(start: &mut Cursor<'a>, message: &'a [u8]) -> Option<String> {
     let mut elsewhere = None;
     let mut labels = Vec::new();

@@ -48,8 +48,7 @@ impl Kdcs {
         self.clock.now_ms() / 1000
     }
 
-    /// Returns a ticket-granting ticket. It presents the secret once, so that a wrong one counts
-    /// once towards locking the account.
+    /// Requests a ticket-granting ticket. Tries the secret only once, to avoid an account lockout.
     pub(crate) async fn log_in(&self, client: &Principal, secret: &Secret<'_>) -> Result<Credential, Error> {
         let enctypes = &secret.enctypes(self.config.enctypes("default_tkt_enctypes")?)?;
         let service = &Principal::ticket_granting(&client.realm, &client.realm);
@@ -71,7 +70,7 @@ impl Kdcs {
             answer = self.transport.send(&client.realm, &request.write(AS_REQ, &padata)).await?;
         }
         if KrbError::read(&answer).is_some_and(|error| [PREAUTH_FAILED, BAD_INTEGRITY].contains(&error.code)) {
-            // A KDC names the account's keys that the client can use, and MIT's then has none.
+            // The KDC lists the account's usable keys. MIT's list is empty if there are none.
             let text = format!("the KDC has no key for {client} of an AES type that krb5.conf and the keytab allow; give it AES keys");
             return Err(if hints.is_empty() && proven.is_some() { Error::of(Kind::WrongSecret, &text) } else { secret.is_wrong(client) });
         }
@@ -131,16 +130,15 @@ impl Kdcs {
                 Err(error) if error.kind == Kind::Other => error,
                 Err(error) => return Err(error),
             };
-            // Some KDCs refuse the option, answer it with the account's own name, or refer to
-            // themselves. MIT and Java then ask without it too.
+            // Some KDCs reject CANONICALIZE, return the account's own name, or refer to themselves.
+            // Retry without it, as MIT and Java do.
             let ticket = self.ask(&granting, &service, 0, granting.times.end).await?;
             return if ticket.service.eq_ignore_case(&service) { Ok(ticket) } else { Err(error) };
         }
         Err(endless(&service))
     }
 
-    /// Returns a ticket that the KDC of `target` takes. A KDC that has no trust with the realm for
-    /// which it is asked may answer with a ticket for one that is nearer to it.
+    /// Returns a cross-realm TGT for `target`, via intermediate realms if needed.
     async fn reach(&self, home: &Credential, target: &str) -> Result<Credential, Error> {
         let mut path = self.config.realms_between(&home.client.realm, target);
         path.push(target);
@@ -211,5 +209,5 @@ fn mismatch(service: &Principal, what: &str) -> Error {
 }
 
 fn endless(service: &Principal) -> Error {
-    Error::new(format!("the way to {service} leads through more than {MAX_HOPS} realms; set its realm in [domain_realm] and [capaths]"))
+    Error::new(format!("the referral path to {service} leads through more than {MAX_HOPS} realms; set its realm in [domain_realm] and [capaths]"))
 }

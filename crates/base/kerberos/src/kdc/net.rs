@@ -10,7 +10,7 @@ use tokio::net::{TcpStream, UdpSocket};
 /// Active Directory's largest tickets have 64 KiB.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
-/// Sends `request` again whenever `patience` has passed without an answer.
+/// Resends `request` after each `patience` without a response.
 pub(super) async fn by_udp(address: SocketAddr, request: &[u8], patience: Duration) -> io::Result<Vec<u8>> {
     let any = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await?;
@@ -25,7 +25,7 @@ pub(super) async fn by_udp(address: SocketAddr, request: &[u8], patience: Durati
     }
 }
 
-/// Each message follows its length, which has `length_bytes` bytes: 4 in Kerberos and 2 in DNS.
+/// Messages have a length prefix of `length_bytes` bytes: 4 in Kerberos and 2 in DNS.
 pub(super) async fn by_tcp(address: SocketAddr, request: &[u8], length_bytes: usize) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(&[&(request.len() as u32).to_be_bytes()[4 - length_bytes..], request].concat()).await?;

@@ -28,7 +28,7 @@ impl Secret<'_> {
         Ok(allowed)
     }
 
-    /// Returns the keys that may be the KDC's, the likeliest first. `hints` are the KDC's.
+    /// Returns the candidate keys, the most likely first. `hints` come from the KDC.
     pub(super) async fn keys(&self, client: &Principal, enctype: Enctype, hints: &[EtypeInfo]) -> Result<Vec<Key>, Error> {
         match self {
             Secret::Keys(keys, _) => {

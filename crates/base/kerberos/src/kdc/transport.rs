@@ -23,7 +23,7 @@ const PORT: u16 = 88;
 const HEAD_START: Duration = Duration::from_secs(1);
 /// No further address is tried after this time.
 const LAST_START: Duration = Duration::from_secs(20);
-/// For this time the requests that have queued behind a failure share it.
+/// How long a failure is cached for the requests that were queued behind it.
 const FAILURE_LASTS: Duration = Duration::from_millis(500);
 
 const SERVICE_UNAVAILABLE: i64 = 29;

@@ -49,9 +49,9 @@ pub enum Source {
 /// When a login replaces a ticket. The defaults are those of Kafka's `sasl.kerberos.*`.
 #[derive(Debug, Clone, Copy)]
 pub struct Refresh {
-    /// The part of a ticket's life after which it is replaced.
+    /// The fraction of a ticket's lifetime after which it is replaced.
     pub window_factor: f64,
-    /// The most that chance adds to that part.
+    /// The maximum random fraction added to `window_factor`.
     pub jitter: f64,
     /// The pause after a failure to replace a ticket, and after a wrong password or key.
     pub min_time_before_relogin: Duration,
@@ -146,8 +146,8 @@ impl Login {
         })
     }
 
-    /// Returns a ticket that is not due, or else the one that the caller must replace. Others go on
-    /// with that one for a while, even if the caller is cancelled.
+    /// Returns the cached ticket, or `Err` with the old one if the caller must refresh it. Others
+    /// keep using the old one for a while, even if the caller is cancelled.
     fn claim(&self, purpose: &Purpose) -> Result<Credential, Option<Box<Credential>>> {
         let (now_ms, mut state) = (self.0.clock.now_ms(), self.state());
         let held = state.tickets.get_mut(purpose).filter(|held| now_ms < held.ticket.times.end * 1000).ok_or(None)?;
@@ -158,7 +158,7 @@ impl Login {
         Err(Some(Box::new(held.ticket.clone())))
     }
 
-    /// The pause shrinks towards the end of a ticket, so that another attempt fits before it.
+    /// The backoff shrinks as the ticket nears its expiry, so that another attempt fits before it.
     fn next_attempt_ms(&self, ticket: &Credential) -> i64 {
         let now_ms = self.0.clock.now_ms();
         now_ms + self.pause_ms().min((ticket.times.end * 1000 - now_ms) / 2)
@@ -168,7 +168,7 @@ impl Login {
         self.0.refresh.min_time_before_relogin.as_millis().min(u32::MAX.into()) as i64
     }
 
-    /// The caller holds the turn.
+    /// Fetches a new ticket. The caller must hold `turn`.
     fn replace<'a>(&'a self, purpose: &'a Purpose, old: Option<Box<Credential>>) -> Pending<'a, Credential> {
         Box::pin(async move {
             // Without an old ticket, another caller may have got one in the meantime.
@@ -194,12 +194,12 @@ impl Login {
     fn keep(&self, purpose: &Purpose, ticket: Credential) -> Credential {
         let Refresh { window_factor, jitter, .. } = self.0.refresh;
         let chance = random::<1>().map_or(0.0, |[byte]| f64::from(byte) / 255.0);
-        // The last twentieth is left for the request, and for a service whose clock is ahead.
+        // Reserve the last 5% of the lifetime for the request and for clock skew.
         let part = (window_factor + jitter * chance).clamp(0.0, 0.95);
         let due_ms = ticket.times.start * 1000 + ((ticket.times.end - ticket.times.start) as f64 * 1000.0 * part) as i64;
         let held = Held { ticket: ticket.clone(), due_ms: due_ms.max(self.next_attempt_ms(&ticket)) };
         let (now, mut state) = (self.0.clock.now_ms() / 1000, self.state());
-        // A cache that now belongs to somebody else ends the tickets of the former name.
+        // If the cache now belongs to another principal, drop the previous one's tickets.
         state.tickets.retain(|_, other| other.ticket.client == ticket.client && now < other.ticket.times.end);
         state.tickets.insert(purpose.clone(), held);
         let renews = self.0.sources.iter().any(|source| matches!(source, Source::Cache { .. }));
@@ -229,8 +229,7 @@ impl Login {
         result
     }
 
-    /// `stale` is a ticket that the KDC has refused, and its reason. A cache that still has that
-    /// ticket gives way to the next source.
+    /// `stale` is a ticket that the KDC rejected, and why. A cache that still has it is skipped.
     async fn log_in(&self, old: Option<&Credential>, stale: Option<(&Credential, &Error)>) -> Result<Credential, Error> {
         let mut failure = Error::new("the Kerberos login has no keytab, password or ticket cache; name one");
         for (index, source) in self.0.sources.iter().enumerate() {
@@ -273,10 +272,10 @@ impl Login {
     }
 }
 
-/// Looks at the wall clock each minute, because timers stand still while a laptop sleeps.
+/// Checks the wall clock every minute, because timers stop while the machine is suspended.
 async fn renew_in_time(shared: Weak<Shared>) {
     while let Some(login) = shared.upgrade().map(Login) {
-        // A failure is logged while the ticket lasts, and after that the next connection gets it.
+        // Errors are logged while the ticket is valid, and later returned to the next connection.
         let _ = login.principal().await;
         let now_ms = login.0.clock.now_ms();
         let due_ms = login.state().tickets.get(&Purpose::Granting).map_or(i64::MAX, |held| held.due_ms);

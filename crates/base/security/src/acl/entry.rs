@@ -10,7 +10,7 @@ use crate::principal::Principal;
 /// Stands for every host, for every user after `User:`, and as a literal name for every resource.
 pub const WILDCARD: &str = "*";
 
-/// What a client wants to use.
+/// A resource that a client wants to access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Resource<'a> {
     pub resource_type: ResourceType,
@@ -73,13 +73,13 @@ impl Acl {
         self.principal == "User:*" || self.principal.split_once(':') == Some((&principal.principal_type, &principal.name))
     }
 
-    /// Knows no networks, unlike [`Authorizer::matches_host`](super::Authorizer::matches_host).
+    /// Matches the host without CIDR support, unlike
+    /// [`Authorizer::matches_host`](super::Authorizer::matches_host).
     pub fn is_for_host(&self, host: &str) -> bool {
         self.host == WILDCARD || self.host == host
     }
 
-    /// Returns whether the ACL names the operation or implies it. Only an ACL that allows implies
-    /// other operations.
+    /// Returns whether the ACL names or implies the operation. Only ALLOW ACLs imply others.
     pub fn covers(&self, operation: AclOperation) -> bool {
         use AclOperation::*;
         let is_implied = matches!((self.operation, operation), (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs));

@@ -1,4 +1,4 @@
-//! Finds the ACLs that are about a resource, without looking at the others.
+//! An index for finding the ACLs that match a resource without a full scan.
 //!
 //! A search is one lookup for the name, one for `*`, and one for each length that a prefix has. In
 //! each pattern, a binary search finds the ACLs of the principal.

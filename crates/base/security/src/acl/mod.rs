@@ -32,7 +32,7 @@ use crate::settings::{SettingError, Settings};
 pub const SUPER_USERS: &str = "super.users";
 pub const ALLOW_EVERYONE_IF_NO_ACL_FOUND: &str = "allow.everyone.if.no.acl.found";
 
-/// The rule that decided. Its text is the one in Kafka's audit log.
+/// The rule that decided an authorization. It is displayed as in Kafka's audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision<'a> {
     SuperUser,
@@ -138,8 +138,7 @@ impl Authorizer {
         decision
     }
 
-    /// Returns whether the operation is allowed on at least one resource of this type. It may look
-    /// at every ACL.
+    /// Returns whether the operation is allowed on any resource of this type. May scan all ACLs.
     pub fn allows_any(&self, principal: &Principal, host: &str, operation: AclOperation, resource_type: ResourceType) -> bool {
         // Kafka tries this name first. That covers super users and the default for missing ACLs.
         if self.decide(principal, host, operation, Resource { resource_type, name: "hardcode" }).is_allowed() {
@@ -155,7 +154,7 @@ impl Authorizer {
     }
 }
 
-/// Returns whether `outer`, which matches the name in `inner`, is about all resources of `inner`.
+/// Returns whether `outer`, which matches the name in `inner`, covers all resources of `inner`.
 fn includes(outer: &Acl, inner: &Acl) -> bool {
     outer.is_about_all()
         || !inner.is_about_all() && (outer.pattern_type == PatternType::Prefixed || inner.pattern_type == PatternType::Literal)

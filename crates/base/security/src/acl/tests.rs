@@ -28,7 +28,7 @@ fn acls() -> impl Strategy<Value = Acl> {
     })
 }
 
-/// The rule as arithmetic on sets: what is granted, and what that implies, less what is denied.
+/// A reference authorizer built on sets: granted and implied operations minus denied ones.
 fn allowed(acls: &BTreeMap<u8, Acl>, who: &str, topic: &str, is_open: bool) -> BTreeSet<AclOperation> {
     let about: Vec<&Acl> = acls.values().filter(|acl| acl.is_about(Resource::topic(topic))).collect();
     if who == "User:root" || is_open && about.is_empty() {
@@ -69,7 +69,7 @@ proptest! {
                 acls.remove(&number);
             }
         }
-        // A clone keeps what its original loses.
+        // Removing ACLs from the original does not affect a clone.
         let authorizer = original.clone();
         acls.keys().for_each(|number| original.remove(id(*number)));
         let topics: Vec<String> = NAMES.iter().chain(&[""]).flat_map(|name| [name.to_string(), format!("{name}z")]).collect();

@@ -30,7 +30,7 @@ impl AwsCredentials {
         }
     }
 
-    /// Reads the fields that STS and a process have in common.
+    /// Reads the fields common to an STS response and `credential_process` output.
     pub fn of_fields(field: &dyn Fn(&str) -> Option<String>) -> Result<AwsCredentials, &'static str> {
         let keys = AwsCredentials::named(["AccessKeyId", "SecretAccessKey", "SessionToken"], field);
         let keys = keys.ok().flatten().ok_or("no AccessKeyId or no SecretAccessKey")?;

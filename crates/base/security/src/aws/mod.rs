@@ -1,6 +1,6 @@
-//! What any client of AWS needs: credentials, a region, and signatures. Nothing here knows Kafka.
+//! AWS credentials, regions and request signing, independent of Kafka.
 //!
-//! Invariant: no code here asks the metadata address of an instance or of a container.
+//! Invariant: this module never contacts an instance or container metadata endpoint.
 
 pub(crate) mod credentials;
 pub(crate) mod profiles;

@@ -54,7 +54,7 @@ impl Profiles {
     }
 }
 
-/// Returns the name of the profile that Java's options or a variable choose.
+/// Returns the profile selected by Java system properties or an environment variable.
 pub(crate) fn chosen_by_environment() -> Option<String> {
     let of_java = java_properties::get("aws.profile").ok().flatten().map(|option| option.value.clone());
     of_java.or_else(|| variable("AWS_PROFILE")).or_else(|| variable("AWS_DEFAULT_PROFILE"))

@@ -12,14 +12,14 @@ use crate::command::runner::{self, Runner};
 use crate::renewal::{Fetching, Lease, Renewing};
 use crate::text_file;
 
-/// Whose credentials the user wants.
+/// Which AWS credentials to use.
 pub(crate) enum Identity {
-    /// That of the variables or of the usual profile.
+    /// The default chain: environment variables, then the default profile.
     Usual,
-    /// That of the first of these places that is set up, and the error if none is.
+    /// The first configured source among these, and the error to return if there is none.
     Among(&'static [AwsSource], String),
     Profile(String),
-    /// Without `keys`, the usual identity assumes the role.
+    /// An assumed role. Without `keys`, the default credentials assume it.
     Role {
         role: Role,
         keys: Option<AwsCredentials>,
@@ -29,29 +29,29 @@ pub(crate) enum Identity {
 pub(crate) struct Provider {
     identity: Identity,
     sts: StsOptions,
-    /// Whether the log, at the level debug, gets the ARN of new credentials.
+    /// Whether to log the ARN of new credentials at debug level.
     logs_caller: bool,
-    /// Without one, a `credential_process` is refused.
+    /// Runs a `credential_process`. If `None`, that setting is rejected.
     runner: Option<Runner>,
     held: Renewing<AwsCredentials>,
 }
 
-/// The credentials of a server's variables or of its usual profile. It runs no `credential_process`.
+/// A server's credentials, from the environment or default profile. Runs no `credential_process`.
 pub struct ServerCredentials(Provider);
 
 impl ServerCredentials {
-    /// Nothing is read yet.
+    /// Uses the default credential chain. Credentials are loaded on first use.
     pub fn usual() -> ServerCredentials {
         let sts = StsOptions { region: None, uses_fips: false, max_retries: 3, max_backoff: Duration::from_secs(2) };
         ServerCredentials(Provider { runner: None, ..Provider::new(Identity::Usual, sts, false, Duration::ZERO) })
     }
 
-    /// Looks only in these places. `lack` is the error if none of them is set up.
+    /// Uses only these credential sources. `lack` is the error if none is configured.
     pub fn among(places: &'static [AwsSource], lack: String) -> ServerCredentials {
         ServerCredentials(Provider { identity: Identity::Among(places, lack), ..ServerCredentials::usual().0 })
     }
 
-    /// Returns the first of `variables` that is set, or else `key` of the usual profile.
+    /// Returns the first of `variables` that is set, or else `key` of the default profile.
     pub fn setting(variables: &[&str], key: &str) -> Result<Option<String>, String> {
         Ok(Profiles::load()?.setting(None, variables, key))
     }
@@ -118,7 +118,7 @@ impl Provider {
             }
         }
         let renew_at_ms = match (credentials.expires_at_ms, first) {
-            // This is before the 85% of its session at which a connection logs in again.
+            // Renew at 80% of the lifetime, before connections re-authenticate at 85%.
             (Some(expires_at_ms), _) => now_ms.saturating_add(expires_at_ms.saturating_sub(now_ms) / 5 * 4),
             // Keys in a file may be temporary without saying so, and reading them costs little.
             (None, First::Keys(_)) => now_ms,

@@ -1,11 +1,11 @@
-//! Finds a region of AWS in a host name, or in the user's variables and profile.
+//! Finds the AWS region in a host name, the environment or the profile.
 
 use super::profiles::Profiles;
 use crate::java_properties;
 use crate::quote::quote;
 
-/// Returns the last label of `host` that has the form of a region, such as `us-gov-west-1`. The form
-/// decides and not a list, so that a new region needs no new release.
+/// Returns the last label of `host` that looks like a region, such as `us-gov-west-1`. It matches a
+/// pattern rather than a list, so new regions need no release.
 pub fn region_of_host(host: &str) -> Option<String> {
     const DIRECTIONS: [&str; 9] = ["central", "east", "north", "northeast", "northwest", "south", "southeast", "southwest", "west"];
     let is_region = |label: &&str| match label.split('-').collect::<Vec<_>>()[..] {
@@ -18,13 +18,13 @@ pub fn region_of_host(host: &str) -> Option<String> {
     host.to_ascii_lowercase().rsplit('.').find(is_region).map(str::to_owned)
 }
 
-/// Returns the region that the user has set, for the profile `chosen` or else the usual one.
+/// Returns the configured region for the profile `chosen`, or else for the default profile.
 pub(crate) fn configured(profiles: &Profiles, chosen: Option<&str>) -> Result<Option<String>, String> {
     let of_java = java_properties::get("aws.region").map_err(|error| error.0)?.map(|option| option.value.clone());
     of_java.or_else(|| profiles.setting(chosen, &["AWS_REGION", "AWS_DEFAULT_REGION"], "region")).map(checked).transpose()
 }
 
-/// Refuses text that would change the meaning of a host name.
+/// Rejects a region that is not safe to embed in a host name.
 pub(crate) fn checked(region: String) -> Result<String, String> {
     match region.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
         true => Ok(region),

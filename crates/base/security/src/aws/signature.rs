@@ -95,7 +95,7 @@ impl Signer<'_> {
 
 /// Returns a query as a URL has it, in the canonical order.
 pub(crate) fn query_string(query: &Pairs) -> String {
-    // The space sorts before all that a name can contain, so the names decide the order first.
+    // A space sorts before any character of a name, so this sorts by name, then by value.
     let mut parameters: Vec<String> = query.iter().map(|(name, value)| format!("{} {}", uri_encode(name), uri_encode(value))).collect();
     parameters.sort_unstable();
     parameters.join("&").replace(' ', "=")

@@ -1,8 +1,8 @@
-//! Decides where credentials come from, in the order of AWS's library for MSK: variables, Java's
-//! options, a web identity, and the profile.
+//! Selects the credential source in the order of aws-msk-iam-auth: environment variables, Java
+//! system properties, a web identity, and the profile.
 //!
-//! Invariant: the first source that is set up is the only one. If it fails, or is of a kind that is
-//! not supported, that is an error. The SDK for Java would go on to another identity.
+//! Invariant: only the first configured source is used. If it fails or is unsupported, that is an
+//! error. The Java SDK would fall back to another identity.
 
 use std::path::PathBuf;
 
@@ -13,13 +13,13 @@ use crate::environment::variable;
 use crate::java_properties;
 use crate::quote::quote;
 
-/// The most profiles in a chain of `source_profile`.
+/// The maximum number of profiles in a chain of `source_profile`.
 const MAX_CHAIN: usize = 16;
-/// It stays the same at each renewal, because a server may see a new name as another principal.
+/// Constant across renewals, because a server may treat a new session name as another principal.
 const SESSION_NAME: &str = "ottla";
 const EXPORT: &str = "credential_process = aws configure export-credentials --format process";
 
-/// The first credentials, and the roles that are assumed from them one after the other.
+/// The base credentials, and the chain of roles to assume with them.
 pub(crate) struct Source {
     pub(crate) first: First,
     pub(crate) roles: Vec<Role>,
@@ -45,7 +45,7 @@ impl From<First> for Source {
     }
 }
 
-/// A place in which credentials may be set up.
+/// A source of AWS credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AwsSource {
     Variables,
@@ -78,12 +78,12 @@ impl AwsSource {
 }
 
 impl Source {
-    /// Returns the source of the first place that is set up.
+    /// Returns the first configured credential source.
     pub(crate) fn first_of(places: &[AwsSource], profiles: &Profiles) -> Result<Option<Source>, String> {
         places.iter().find_map(|place| place.read(profiles).transpose()).transpose()
     }
 
-    /// Returns the source for a user who names none.
+    /// Returns the source that the default credential chain selects.
     pub(crate) fn usual(profiles: &Profiles) -> Result<Source, String> {
         let all = [AwsSource::Variables, AwsSource::JavaOptions, AwsSource::WebIdentity, AwsSource::Profile];
         if let Some(source) = Source::first_of(&all, profiles)? {
@@ -127,7 +127,7 @@ fn step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<Step,
         if let Some(line) = value("credential_process") {
             return Ok(Step::End(First::Process(split_command(&line).map_err(|problem| format!("credential_process: {problem}"))?)));
         }
-        // Keys beside a login by SSO are usually left over, and may be those of another identity.
+        // Static keys in an SSO profile are usually stale, and may belong to another identity.
         if let Some(key) = BY_BROWSER.into_iter().find(|key| value(key).is_some()) {
             return Err(unsupported(&format!("the login of {key}")));
         }
@@ -166,7 +166,7 @@ fn has_credentials(profile: &AwsProfile) -> bool {
     BY_BROWSER.iter().chain(&others).any(|key| profiles::value(profile, key).is_some()) || has_line_for_shell(profile)
 }
 
-/// AWS's portal shows keys as lines for a shell too, and people paste those into a profile.
+/// Detects shell `export` lines, which users paste from the AWS portal into a profile.
 fn has_line_for_shell(profile: &AwsProfile) -> bool {
     profile.keys().filter_map(|key| key.strip_suffix("aws_access_key_id")).any(|before| before.ends_with([' ', ':']))
 }

@@ -12,13 +12,13 @@ use crate::percent::uri_encode;
 use crate::settings::Settings;
 use crate::tls::ClientTls;
 
-/// The name that stands for the endpoint without a region.
+/// The pseudo-region of the global STS endpoint.
 pub(crate) const GLOBAL: &str = "aws-global";
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Which endpoint is asked, and how often.
+/// The STS endpoint and retry settings.
 pub(crate) struct StsOptions {
-    /// Without one, the user's usual region counts, or else the global endpoint.
+    /// If `None`, the user's configured region is used, or else the global endpoint.
     pub(crate) region: Option<String>,
     pub(crate) uses_fips: bool,
     pub(crate) max_retries: u32,
@@ -49,7 +49,7 @@ impl Sts {
                 .transpose()
                 .map_err(|error| format!("TLS to STS: {error}"))?,
             url,
-            tls_advice: "AWS_CA_BUNDLE names the authorities for this URL",
+            tls_advice: "set AWS_CA_BUNDLE to the CA certificates for this URL",
             accept: None,
             patience: Patience {
                 connect_timeout: TIMEOUT,
@@ -59,7 +59,7 @@ impl Sts {
                 max_retries: options.max_retries,
                 retry_for: Duration::MAX,
             },
-            // The further lines of a message repeat the request, with its session token.
+            // Keep only a message's first line: the rest echoes the request and its session token.
             explain: |body| ["Code", "Message"].iter().filter_map(|name| Some(xml_text(body, name)?.lines().next()?.to_owned())).collect(),
         };
         Ok(Sts { endpoint, region: region.unwrap_or_else(|| "us-east-1".to_owned()), now_ms })

@@ -1,5 +1,4 @@
-//! A certificate authority. All keys are EC P-256, which every client reads and which makes
-//! handshakes cheap.
+//! A certificate authority. Keys are EC P-256, which all clients support and which is fast.
 
 use std::time::Duration;
 
@@ -35,7 +34,7 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Ends in `days` days. It began an hour ago, because other machines' clocks may be behind.
+    /// Valid for `days` days, and backdated by an hour to allow for clock skew.
     pub fn days(days: u32) -> Validity {
         let now_ms = jiff::Timestamp::now().as_second() * 1000;
         Validity { from_ms: now_ms - HOUR_MS, to_ms: now_ms + i64::from(days) * 24 * HOUR_MS }
@@ -86,8 +85,7 @@ impl Authority {
         Ok(Issued { certificate: parameters.signed_by(&key, &self.issuer()?)?.pem(), key: Secret::new(key.serialize_pem()) })
     }
 
-    /// Returns a revocation list as PEM, for `ssl.crl.location`. It names the certificates that are
-    /// given as PEM.
+    /// Returns a PEM CRL for `ssl.crl.location` that revokes the given PEM certificates.
     #[doc(hidden)]
     pub fn revoke(&self, certificates: &[&str], validity: Validity) -> Result<String, CertificatesError> {
         let serial = |pem: &&str| first_certificate(pem.as_bytes()).map(|certificate| certificate.serial);

@@ -20,7 +20,7 @@ use super::files::{self, Files};
 use super::state::{ADMIN, AUTHORITY_DAYS, NODE, State, host_name, is_word, user_name};
 
 const STATE_FILE: &str = "authority.json";
-/// The name of a file until it is complete.
+/// The temporary name under which a file is written before it is renamed.
 const UNFINISHED_FILE: &str = ".unfinished";
 
 /// What to add to a directory.
@@ -31,7 +31,7 @@ pub struct Request<'a> {
     /// More names for the certificate, such as this machine's. Invalid ones are left out.
     pub aliases: Vec<&'a str>,
     pub users: Vec<&'a str>,
-    /// Of the certificates of nodes and users.
+    /// The validity period of the node and user certificates.
     pub validity: Validity,
 }
 
@@ -41,12 +41,12 @@ impl Default for Request<'_> {
     }
 }
 
-/// A directory that is up to date.
+/// A certificate directory that was just created or renewed.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
     state: State,
-    /// Whether this run has made the authority.
+    /// Whether this run created the CA.
     pub is_new: bool,
     /// Whether `server.properties` was kept because the user has edited it.
     pub has_edited_properties: bool,
@@ -92,7 +92,7 @@ impl Directory {
         Ok(directory)
     }
 
-    /// A former release may have made them, which kept no ledger.
+    /// Adds the existing certificates to the ledger, since older releases kept none.
     fn note_present_certificates(&mut self) {
         let of_users = self.state.passwords.keys().map(|user| (user.clone(), self.user_folder(user).join("client.pem")));
         let all: Vec<_> = of_users.chain([(NODE.to_owned(), self.server_folder().join("server.pem"))]).collect();
@@ -110,13 +110,13 @@ impl Directory {
         Err(CertificatesError(format!("'{}' has no certificate from this directory: choose from {known}, {NODE}", holder.escape_debug())))
     }
 
-    /// Returns warnings about what revoking these holders does not achieve.
+    /// Returns warnings about ways in which these revoked users could still connect.
     #[doc(hidden)]
     pub fn gaps_in_revocation(&self, revoked: &[&str]) -> Vec<String> {
         let unknown = revoked.iter().filter(|holder| self.state.ledger.incomplete.iter().any(|name| name == **holder)).map(|holder| {
             format!(
-                "a former release made certificates for {holder} and noted only the last: if an earlier one has leaked, start over with \
-                 a new directory"
+                "an older release issued certificates for {holder} and recorded only the last: if an earlier one has leaked, start \
+                 over with a new directory"
             )
         });
         let folder = self.server_folder();
@@ -207,8 +207,7 @@ fn usable_path(path: &Path) -> Result<PathBuf, CertificatesError> {
     if path.is_file() { Err(CertificatesError(format!("{} is not a directory", path.display()))) } else { Ok(path) }
 }
 
-/// Returns `None` for an empty directory. One with other files is refused, because they could be
-/// somebody's only keys.
+/// Returns `None` for an empty directory. Rejects one with unknown files, which could be keys.
 fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
     let file = path.join(STATE_FILE);
     if file.exists() {
@@ -241,7 +240,7 @@ fn write_folder(folder: &Path, files: Files) -> Result<(), CertificatesError> {
 
 fn replace(path: &Path, content: &str) -> io::Result<()> {
     let unfinished = path.with_file_name(UNFINISHED_FILE);
-    // An interrupted run may have left one.
+    // An interrupted run may have left a temporary file.
     let _ = fs::remove_file(&unfinished);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
     // If root renews the files of a service, the service must still be able to read them.

@@ -1,4 +1,4 @@
-//! The texts of the configuration files for nodes and clients. Apache Kafka reads them too.
+//! Generates the Kafka-compatible configuration files for nodes and clients.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ pub(super) const OF_USER: [&str; 5] = ["ca.pem", "client.pem", "client.propertie
 /// The names of files, each with its content.
 pub(super) type Files = Vec<(&'static str, String)>;
 
-/// Returns what [`node_security`] refers to.
+/// Returns the node files that the properties from [`node_security`] refer to.
 pub(super) fn of_nodes(state: &State, issued: &Issued, revocation_list: String) -> Files {
     let own = state.node_password.expose();
     let users: String = state.passwords.iter().map(|(user, password)| format!(" \\\n  user_{user}=\"{}\"", password.expose())).collect();
@@ -26,8 +26,7 @@ pub(super) fn of_nodes(state: &State, issued: &Issued, revocation_list: String) 
     vec![("ca.pem", authority), ("server.pem", issued.keystore()), ("crl.pem", revocation_list), ("logins.properties", logins)]
 }
 
-/// Returns the properties that secure the listeners SASL_SSL, SSL and CONTROLLER with the files in
-/// `folder`.
+/// Returns the security properties for SASL_SSL, SSL and CONTROLLER, using files in `folder`.
 pub(super) fn node_security(folder: &Path) -> String {
     let folder = escape(&folder.to_string_lossy());
     format!(

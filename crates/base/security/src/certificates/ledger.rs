@@ -10,7 +10,7 @@ use super::authority::first_certificate;
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     entries: Vec<Entry>,
-    /// The holders from before there was a ledger. It lacks all but their last certificate.
+    /// The users that predate the ledger, for which only the last certificate is known.
     pub(super) incomplete: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ impl Ledger {
         self.entries.iter().any(|entry| entry.holder == holder)
     }
 
-    /// Keeps the revoked ones, because a clock that is wrong once must not bring them back.
+    /// Drops expired entries, except revoked ones: a wrong clock must not undo a revocation.
     pub(super) fn forget_expired(&mut self, now: i64) {
         const YEAR: i64 = 365 * 24 * 3600;
         self.entries.retain(|entry| entry.is_revoked || entry.not_after > now - YEAR);

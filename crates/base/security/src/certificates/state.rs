@@ -1,4 +1,4 @@
-//! What a directory of certificates remembers between runs. All its other files follow from this.
+//! The persistent state of a certificate directory, from which its other files are generated.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,7 +17,7 @@ pub const ADMIN: &str = "admin";
 /// The user as which nodes connect to each other. It is a super user too.
 pub(super) const NODE: &str = "ottla-node";
 
-/// A new authority would have to reach all clients, so it should outlast the cluster.
+/// The CA should outlive the cluster, because replacing it means updating every client.
 pub(super) const AUTHORITY_DAYS: u32 = 30 * 365;
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct State {
 impl State {
     pub(super) fn new() -> Result<State, CertificatesError> {
         Ok(State {
-            // The random part lets a message tell the authorities of two directories apart.
+            // The random suffix distinguishes the CAs of different directories in error messages.
             authority: Authority::new(&format!("CN=ottla CA {}", &random_hex()?[..8]), Validity::days(AUTHORITY_DAYS))?,
             hosts: ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into(),
             advertised_host: None,
@@ -92,7 +92,7 @@ impl State {
     }
 
     pub(super) fn add_user(&mut self, user: String) -> Result<(), CertificatesError> {
-        // On some file systems, both would get the same folder.
+        // On case-insensitive file systems, both users would get the same folder.
         if let Some(twin) = self.passwords.keys().find(|known| **known != user && known.eq_ignore_ascii_case(&user)) {
             return Err(CertificatesError(format!("the users {user} and {twin} differ only in case: choose another name")));
         }

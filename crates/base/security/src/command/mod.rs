@@ -20,14 +20,13 @@ pub const COMMAND_REUSE: &str = "sasl.login.command.reuse.ms";
 
 const COMMANDS: [&str; 2] = [PASSWORD_COMMAND, TOKEN_COMMAND];
 
-/// Returns whether the value of this property is run, whatever prefix its name has.
+/// Returns whether this property, with any prefix, holds a command to run.
 pub fn is_command(name: &str) -> bool {
     COMMANDS.iter().any(|command| name.trim().ends_with(command))
 }
 
-/// Removes the commands from `properties` and returns them, so that config providers leave them as
-/// they are written. A reference to a provider is an error, because the people who can write a
-/// secret or a variable must not choose what runs.
+/// Removes and returns the command properties, so that config providers do not expand them. A
+/// provider reference is an error: write access to a secret must not allow running commands.
 pub fn take_commands(properties: &mut BTreeMap<String, String>) -> Result<Vec<(String, String)>, SettingError> {
     let commands: Vec<(String, String)> = properties.extract_if(.., |name, _| is_command(name)).collect();
     for provider in properties.get("config.providers").into_iter().flat_map(|names| names.split(',')) {
@@ -38,7 +37,7 @@ pub fn take_commands(properties: &mut BTreeMap<String, String>) -> Result<Vec<(S
     Ok(commands)
 }
 
-/// Refuses every command but `used`, which is the one that the login reads.
+/// Rejects all command properties except `used`, the one that the SASL mechanism reads.
 pub(crate) fn refuse_unused(settings: &Settings, used: Option<&str>) -> Result<(), SettingError> {
     match COMMANDS.into_iter().find(|key| Some(*key) != used && settings.text(key).is_some()) {
         Some(PASSWORD_COMMAND) => Err(settings.error(PASSWORD_COMMAND, "needs sasl.mechanism=PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")),
@@ -47,21 +46,21 @@ pub(crate) fn refuse_unused(settings: &Settings, used: Option<&str>) -> Result<(
     }
 }
 
-/// Refuses the commands in a node's own login. Its properties can be set over the network, and a
+/// Rejects commands in a node's own SASL settings. These can be altered over the network, and a
 /// program that allows commands for its clients may embed a node.
 pub(crate) fn refuse_in_node(settings: &Settings) -> Result<(), SettingError> {
     match COMMANDS.into_iter().find(|key| settings.text(key).is_some()) {
-        Some(key) => Err(settings.error(key, "a node runs no command: remove it")),
+        Some(key) => Err(settings.error(key, "nodes run no commands to obtain credentials: remove this property")),
         None => Ok(()),
     }
 }
 
-/// The command that a property names.
+/// A configured command that prints a password or a token.
 pub(crate) struct SecretCommand {
     key: &'static str,
     words: Vec<String>,
     runner: Runner,
-    /// How long an output is used if it does not say when it expires.
+    /// How long to cache an output that has no expiry time.
     pub(crate) reuse_ms: i64,
 }
 
@@ -107,7 +106,7 @@ mod tests {
             let settings: Settings = [(key, "true")].into_iter().collect();
             assert!(SecretCommand::new(&settings, key).is_err_and(|error| error.0.contains("allow_commands")));
         }
-        // A `credential_process` has no property, and takes this way.
+        // A `credential_process` bypasses the properties and calls the runner directly.
         let output = Runner::new(Duration::from_secs(60)).output(&["true".to_owned()]).await;
         assert!(output.is_err_and(|problem| problem.contains("allow_commands")));
     }

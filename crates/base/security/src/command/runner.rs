@@ -23,7 +23,7 @@ use crate::quote::quote;
 use crate::secret::Secret;
 
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
-/// How long the result of a run serves other clients of the process, and a failure all of them.
+/// How long a command's output is shared with the process's other clients, and a failure cached.
 const SHARE_FOR: Duration = Duration::from_secs(10);
 /// How long the pipes are read after the exit. An agent that the program started may keep them open.
 const DRAIN_FOR: Duration = Duration::from_millis(500);
@@ -31,7 +31,7 @@ const DRAIN_FOR: Duration = Duration::from_millis(500);
 /// Holds `None` while the program runs.
 type Run = watch::Receiver<Option<(Instant, Result<Secret, String>)>>;
 
-/// The latest run of each command. A tool may have several clients, and should ask its user once.
+/// The latest run of each command, so that a tool with several clients prompts only once.
 static RUNS: Mutex<Vec<(Vec<String>, Run)>> = Mutex::new(Vec::new());
 static IS_ALLOWED: AtomicBool = AtomicBool::new(false);
 static WRAPPER: OnceLock<Wrapper> = OnceLock::new();
@@ -62,7 +62,7 @@ pub(super) fn check_allowed() -> Result<(), String> {
 /// Runs commands for one client.
 pub(crate) struct Runner {
     limit: Duration,
-    /// The last run whose output the client has got. A client that asks again needs a newer one.
+    /// The last run that this client has used. Its next call needs a newer one.
     taken: Mutex<Option<Run>>,
 }
 

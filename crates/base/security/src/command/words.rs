@@ -1,8 +1,7 @@
 //! Splits a command line into words, with the quotes and backslashes of a POSIX shell.
 //!
-//! No shell runs the line. So a character that only a shell would understand is refused, where it
-//! would otherwise become an argument without anybody noticing. Errors never quote the line, because
-//! an argument may be a secret.
+//! No shell is used, so shell metacharacters are rejected rather than silently passed on. Errors
+//! never quote the line, because an argument may be a secret.
 
 /// Returns the program and its arguments.
 pub fn split_command(line: &str) -> Result<Vec<String>, String> {

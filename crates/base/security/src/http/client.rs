@@ -1,4 +1,4 @@
-//! An HTTP/1.1 client that keeps its connections, with limits on time and size.
+//! An HTTP/1.1 client with connection pooling, timeouts and size limits.
 //!
 //! Invariant: a request goes only to the server that its URL names, or to the proxy that its owner has
 //! named. The client follows no redirect, so credentials cannot reach another server.
@@ -26,12 +26,12 @@ use super::proxy::Proxy;
 use super::url::{authority, host_and_port};
 use crate::tls::ClientTls;
 
-/// The most connections to one server that wait for a next request.
+/// The maximum number of idle connections per server.
 const MAX_IDLE: usize = 16;
-/// Servers close idle connections, often after 30 seconds, and a request that crosses that is lost.
+/// Servers often close idle connections after 30 seconds, and a request racing with that is lost.
 const KEEP_FOR: Duration = Duration::from_secs(20);
 
-/// What one request may cost.
+/// The timeouts and the response size limit of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The time to resolve the name, connect, and do the TLS handshake.
@@ -47,7 +47,7 @@ impl Default for Limits {
     }
 }
 
-/// The response to a request. It is boxed, so that only this crate compiles hyper's client.
+/// A response future. It is boxed, so that only this crate compiles hyper's client.
 pub type Sending<Body = Bytes> = Pin<Box<dyn Future<Output = Result<Response<Body>, HttpError>> + Send>>;
 
 /// Sends requests to any number of servers. Clones share their connections.
@@ -72,7 +72,7 @@ impl HttpClient {
         HttpClient::by(proxy.map_or(Way::Direct, Way::Through), tls, limits)
     }
 
-    /// As [`HttpClient::new`], but connections take this way.
+    /// As [`HttpClient::new`], with this proxy routing.
     pub fn by(way: Way, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
         let connect_timeout = limits.connect_timeout;
         HttpClient::over(Connector { tls: Mutex::new(tls), tls_advice: None, way, connect_timeout, handshake_timeout: None }, limits)
@@ -106,8 +106,7 @@ impl Shared {
         let Limits { response_timeout, response_bytes, .. } = self.limits;
         let again = (request.method() == Method::GET).then(|| request.clone());
         let (response, began) = match (self.begin(request).await, again) {
-            // The server may have closed a kept connection while the request was on its way. Only a
-            // request that changes nothing can be repeated.
+            // The server may have just closed the pooled connection. Retry only read-only requests.
             (Err(error), Some(again)) if error.kind == HttpErrorKind::Lost => self.begin(again).await?,
             (begun, _) => begun?,
         };
@@ -124,10 +123,10 @@ impl Shared {
         }
     }
 
-    /// Returns the head of the response, and when the request has got its connection.
+    /// Sends the request. Returns the response head, and when the connection was obtained.
     async fn begin(&self, mut request: Request<Bytes>) -> Result<(Response<Incoming>, Instant), HttpError> {
         self.address(&mut request)?;
-        // A runtime with one thread may not have run since the server closed a connection.
+        // Yield so that a single-threaded runtime notices connections closed by the server.
         tokio::task::yield_now().await;
         let mut connection = capture_connection(&mut request);
         let mut sending = pin!(self.pool.request(request.map(Full::new)));
@@ -151,7 +150,7 @@ impl Shared {
         host_and_port(request.uri()).ok_or_else(invalid)?;
         let host = HeaderValue::from_str(authority(request.uri())).map_err(|_| invalid())?;
         let login = self.connector.forwarder(request.uri()).and_then(Proxy::authorization);
-        // A server may pass on a request that has come in another version.
+        // The caller may be forwarding a request that it received with another HTTP version.
         *request.version_mut() = Version::HTTP_11;
         // hyper states no length for an empty body, and object stores insist on one.
         let states_zero = request.body().is_empty() && request.headers().get(header::CONTENT_LENGTH).is_some_and(|length| length == "0");

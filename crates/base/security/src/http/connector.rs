@@ -27,27 +27,27 @@ use crate::stream::Stream;
 use crate::tls::ClientTls;
 use crate::transport::{self, TlsStream};
 
-/// How long the preferred way has before the other is tried beside it.
+/// How long the preferred route (direct or proxy) is tried before the other is raced against it.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 type Opening<'a> = Pin<Box<dyn Future<Output = Result<Link, HttpError>> + Send + 'a>>;
 
-/// Which way connections take.
+/// Whether connections are made directly or through a proxy.
 #[derive(Clone, Debug)]
 pub enum Way {
     Direct,
     /// Only through this proxy, which the user has named for this client.
     Through(Proxy),
     Socks(Socks),
-    /// Directly, or through the proxy of Java's options or of the usual variables.
+    /// Directly, or through the proxy from Java system properties or environment variables.
     OfEnvironment,
 }
 
 #[derive(Debug)]
 pub(super) struct Connector {
-    /// `None` until the system's authorities are first needed, because reading them is slow.
+    /// `None` until the system's CA certificates are first needed, because loading them is slow.
     pub(super) tls: Mutex<Option<Arc<ClientTls>>>,
-    /// Tells the user where to name another authority.
+    /// The hint in TLS errors on how to configure another CA.
     pub(super) tls_advice: Option<&'static str>,
     pub(super) way: Way,
     pub(super) connect_timeout: Duration,
@@ -143,8 +143,7 @@ pub(super) fn proxy_of_environment(url: &Uri) -> Result<Option<Proxy>, HttpError
     Ok(Proxy::find(url.scheme_str().unwrap_or_default(), host, port, java))
 }
 
-/// Returns the connection that is ready first. `other` begins when `preferred` has failed or has used
-/// its head start.
+/// Races two connection attempts. `other` starts when `preferred` fails or its head start ends.
 async fn first_ready(mut preferred: Opening<'_>, mut other: Opening<'_>) -> Result<Link, HttpError> {
     let (result, is_preferred) = match timeout(HEAD_START, &mut preferred).await {
         Ok(result) => (result, true),
@@ -162,7 +161,7 @@ async fn first_ready(mut preferred: Opening<'_>, mut other: Opening<'_>) -> Resu
     last.map_err(|last| if first.kind.may_pass() { first.kind } else { last.kind }.because(format!("{first}; {last}")))
 }
 
-/// The connector as the pool calls it.
+/// Adapts the connector to hyper's connection pool.
 #[derive(Clone)]
 pub(super) struct ForPool(pub(super) Arc<Connector>);
 
@@ -181,10 +180,9 @@ impl tower_service::Service<Uri> for ForPool {
     }
 }
 
-/// An open connection.
 pub(super) struct Link {
     stream: TokioIo<Box<dyn Stream>>,
-    /// Whether a proxy reads the requests, which must then have whole URLs.
+    /// Whether requests go to a forward proxy, and so need absolute URLs.
     is_forwarded: bool,
 }
 

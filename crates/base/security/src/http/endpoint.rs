@@ -1,5 +1,4 @@
-//! Asks a server for keys, a token or credentials, with limits on size and time, and tries again
-//! after failures that may pass.
+//! Fetches keys, tokens or credentials over HTTP, with size limits, timeouts and retries.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ pub(crate) struct Endpoint {
     pub(crate) url: Uri,
     /// It is `None` for `http:`.
     pub(crate) tls: Option<Arc<ClientTls>>,
-    /// Tells the user where to name another authority.
+    /// The hint in TLS errors on how to configure another CA.
     pub(crate) tls_advice: &'static str,
     pub(crate) accept: Option<&'static str>,
     pub(crate) patience: Patience,
@@ -62,8 +61,7 @@ impl Form {
 }
 
 impl Endpoint {
-    /// Posts `form`, or sends a GET request without one, and returns the body of the response.
-    /// It tries again after failures that may pass.
+    /// POSTs `form`, or sends a GET without one, and returns the body. Retries transient failures.
     ///
     /// The future is boxed, because otherwise each crate that awaits it would compile hyper's client.
     #[inline(never)]
@@ -93,8 +91,7 @@ impl Endpoint {
         }
     }
 
-    /// Each attempt has a client of its own, because the next one may come hours later, or on another
-    /// runtime.
+    /// Uses a new client, because the next attempt may come hours later or on another runtime.
     async fn attempt(&self, form: Option<&Form>) -> Result<(StatusCode, String), Failure> {
         let request = self.request(form).map_err(|error| Failure { problem: error.to_string(), may_pass: false })?;
         let Patience { connect_timeout, read_timeout, .. } = self.patience;

@@ -1,4 +1,4 @@
-//! Why a request has no response.
+//! The errors of the HTTP client.
 
 use std::io;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! The one HTTP client of ottla. It is in this crate because logins need it, and everything else
-//! stands above them.
+//! ottla's shared HTTP client. It is in this crate because SASL mechanisms depend on it.
 //!
 //! [`client`] sends requests over hyper-util's pool, [`connector`] opens its connections, directly or
 //! through a [`proxy`], and [`endpoint`] asks a server for keys, a token or credentials.

@@ -1,5 +1,5 @@
-//! An HTTP proxy that a config names, or Java's options, or else the usual variables, and a tunnel
-//! through it with CONNECT. Sources: Java's `DefaultProxySelector`, and the manual of curl.
+//! HTTP proxies from a config, Java system properties or the environment, and CONNECT tunnels.
+//! Sources: Java's `DefaultProxySelector`, and the manual of curl.
 
 use std::net::IpAddr;
 
@@ -16,20 +16,21 @@ use crate::percent;
 use crate::secret::Secret;
 
 const MAX_HEAD_BYTES: usize = 16 << 10;
-/// The item of `NO_PROXY` that lets a proxy serve loopback too. It is Chromium's.
+/// The `NO_PROXY` entry, from Chromium, that sends loopback traffic through the proxy too.
 const ALSO_LOOPBACK: &str = "<-loopback>";
 
 #[derive(Clone, Debug)]
 pub struct Proxy {
-    /// The key, the option or the variable that names it.
+    /// The config key, system property or environment variable that sets this proxy.
     pub(super) source: String,
-    /// Whether it is tried before the direct way.
+    /// Whether the proxy is tried before a direct connection.
     pub(super) is_preferred: bool,
-    /// A mistake here shows only if the direct way fails too, since the value may be for other programs.
+    /// A parse error is reported only if connecting directly fails too, since the setting may be
+    /// meant for other programs.
     server: Result<Server, &'static str>,
 }
 
-/// A SOCKS5 proxy that a config names.
+/// A configured SOCKS5 proxy.
 #[derive(Clone, Debug)]
 pub struct Socks {
     pub host: String,
@@ -98,7 +99,7 @@ impl Proxy {
         TcpStream::connect((server.host.as_str(), server.port)).await.map_err(|error| HttpErrorKind::Unreachable.of(&error))
     }
 
-    /// Returns a socket that leads to `host`.
+    /// Opens a CONNECT tunnel to `host`.
     pub(super) async fn tunnel(&self, host: &str, port: u16) -> Result<TcpStream, HttpError> {
         let broken = |error: std::io::Error| HttpErrorKind::Unreachable.of(&error);
         let target = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };

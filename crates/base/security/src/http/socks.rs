@@ -1,4 +1,4 @@
-//! Asks a SOCKS5 proxy for a connection. Sources: RFC 1928, and RFC 1929 for the login.
+//! The SOCKS5 client handshake. Sources: RFC 1928, and RFC 1929 for authentication.
 
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use crate::secret::Secret;
 
-/// After this the socket leads to `host`, whose name the proxy resolves.
+/// Asks the proxy to resolve `host` and connect the socket to it.
 pub(super) async fn connect(socket: &mut TcpStream, login: Option<&(Secret, Secret)>, host: &str, port: u16) -> io::Result<()> {
     let refused = |problem: &str| Err(io::Error::new(ErrorKind::PermissionDenied, problem));
     let methods: &[u8] = if login.is_some() { &[5, 2, 0, 2] } else { &[5, 1, 0] };

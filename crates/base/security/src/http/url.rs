@@ -2,7 +2,7 @@
 
 use hyper::Uri;
 
-/// Returns `None` unless `text` is such a URL.
+/// Returns `None` unless `text` is an HTTP or HTTPS URL without user info.
 pub(crate) fn parse_url(text: &str) -> Option<Uri> {
     text.parse().ok().filter(|url| host_and_port(url).is_some())
 }

@@ -1,4 +1,4 @@
-//! Finds the JAAS entry for GSSAPI. The other mechanisms skip it, so its mistakes do not stop them.
+//! Finds the JAAS entry for GSSAPI. Other mechanisms ignore it, even if it is invalid.
 
 use super::{JaasContext, LoginModule, PROPERTY, expanded, parse_file, parse_property, read_file, sections};
 use crate::java_properties;

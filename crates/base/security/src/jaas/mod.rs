@@ -73,7 +73,7 @@ impl JaasContext {
         let Some((path, text)) = read_file(java_options)? else { return Ok(JaasContext::default()) };
         let context = parse_file(&text).and_then(|mut file| {
             let mut modules = sections.iter().find_map(|section| file.remove(*section)).unwrap_or_default();
-            // A section serves all mechanisms, and the others work without GSSAPI.
+            // All mechanisms share a section, but only GSSAPI needs its Kerberos modules.
             modules.retain(|module| !module.class.ends_with(".Krb5LoginModule"));
             JaasContext::new(expanded(modules, java_options)?)
         });

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use crate::secret::Secret;
 
-/// The name of a Java class, and its options.
+/// A JAAS login module: its class name and options.
 #[derive(Clone, Debug, Default)]
 pub struct LoginModule {
     pub class: String,
@@ -59,7 +59,7 @@ pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, Stri
 #[derive(Clone, Copy)]
 struct Parser<'a> {
     text: &'a str,
-    /// Begins with the next token.
+    /// The unparsed input, starting at the next token.
     rest: &'a str,
 }
 

@@ -32,7 +32,7 @@ impl Assertion {
             Some(path) => Assertion::File(path.into()),
             None => Assertion::Signed(Box::new(Signer::new(settings)?)),
         };
-        // A mistake in a file shows before the first connection.
+        // Create one assertion now, so that invalid files fail before the first connection.
         assertion.create(0).map_err(SettingError)?;
         Ok(assertion)
     }

@@ -1,4 +1,4 @@
-//! How an issuer is reached, by Kafka's properties.
+//! Builds the HTTP settings for an OAuth issuer from Kafka's properties.
 //!
 //! As in Kafka, the `ssl.*` options in the JAAS text apply to HTTPS, and the `ssl.*` properties do
 //! not. Sources: `HttpJwtRetriever`, `Retry`, `JaasOptionsUtils`.
@@ -43,7 +43,7 @@ pub(super) fn endpoint(settings: &Settings, module: &LoginModule, key: &str, ret
     })
 }
 
-/// Java's properties for HTTPS count where the JAAS text has no `ssl.*` option.
+/// Returns the JAAS `ssl.*` options, falling back to Java's HTTPS system properties.
 fn tls_settings(module: &LoginModule) -> Result<Settings, SettingError> {
     if module.below("ssl.").any(|(key, _)| key != "crl.location") {
         return Ok(module.below("").collect());

@@ -3,8 +3,7 @@
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Map, Value};
 
-/// The broker parses a token before it knows the sender, and parsed JSON takes many times the
-/// memory of its text.
+/// Limits memory use: tokens are parsed before authentication, and parsed JSON is much larger.
 const MAX_BYTES: usize = 128 << 10;
 
 pub(super) type Object = Map<String, Value>;

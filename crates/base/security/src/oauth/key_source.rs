@@ -1,8 +1,8 @@
 //! Keeps an issuer's keys current. A login never waits for the issuer: a token that no key fits is
 //! refused, and makes a task load the keys again. Source: `RefreshingHttpsJwks`.
 //!
-//! Differs: Kafka pauses between reloads for each unknown key id. We pause for all together, so
-//! that strangers cannot make the broker flood the issuer.
+//! Differs: Kafka rate-limits reloads per unknown key id. Here the limit is global, so
+//! unauthenticated clients cannot make the broker flood the issuer.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use crate::{java_properties, text_file};
 
 pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
-/// The least time between two reloads that tokens or failures cause.
+/// The minimum interval between JWKS reloads triggered by unknown keys or failures.
 const PAUSE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy)]
 pub(super) struct Timing {
     pub(super) interval: Duration,
-    /// The least time between two reloads.
+    /// The minimum time between two reloads.
     pub(super) pause: Duration,
     /// Keys that could not be reloaded for this long are no longer trusted.
     pub(super) max_age: Duration,

@@ -26,7 +26,7 @@ const CLIENT_SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
 
 pub(super) struct Retriever {
     pub(super) endpoint: Endpoint,
-    /// What all requests have in common.
+    /// The form fields and headers common to all token requests.
     pub(super) form: Form,
     /// The field that carries an assertion, and where that comes from.
     pub(super) assertion: Option<(&'static str, Assertion)>,
@@ -55,7 +55,7 @@ impl Retriever {
             form.fields.extend(client_id.map(|id| ("client_id", encode(id))));
             Some(("client_assertion", Assertion::new(settings)?))
         } else {
-            // As in Kafka, this property also decides about the scope.
+            // As in Kafka, this property also controls the URL encoding of the scope.
             if !settings.boolean("sasl.oauthbearer.header.urlencode", false)? {
                 encode = str::to_owned;
             }

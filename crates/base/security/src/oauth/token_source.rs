@@ -79,8 +79,7 @@ impl TokenSource {
         }))
     }
 
-    /// Returns whether getting a token, or learning why there is none, may take longer than a
-    /// connection waits.
+    /// Returns whether fetching a token may take longer than the connection timeout.
     pub(crate) fn is_slow(&self) -> bool {
         let Source::Renewed(cache) = &self.0 else { return false };
         match &cache.origin {

@@ -24,7 +24,7 @@ const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
 const UNVERIFIED_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const UNVERIFIED_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 
-/// Whom a valid token stands for, and until when.
+/// The user name and expiry time of a valid token.
 pub(crate) struct Bearer {
     pub(crate) name: String,
     pub(crate) expires_at_ms: i64,
@@ -57,7 +57,7 @@ enum Rules {
 struct Signed {
     keys: KeySource,
     audiences: Vec<String>,
-    /// It counts only if there are no `audiences`.
+    /// Applies only if `audiences` is empty.
     allows_any_audience: bool,
     issuer: Option<String>,
 }
@@ -102,8 +102,7 @@ impl Validator {
         )))
     }
 
-    /// Returns a warning for each claim that nothing verifies, or an error if the properties forbid
-    /// that.
+    /// Returns a warning for each unverified claim, or an error if that is not allowed.
     pub(crate) fn check_expectations(settings: &Settings) -> Result<Vec<String>, SettingError> {
         let mut warnings = Vec::new();
         if settings.text(JWKS_URL).is_none()

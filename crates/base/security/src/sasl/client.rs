@@ -1,4 +1,4 @@
-//! The credentials of a client, and its half of one login. Source: `SaslClientCallbackHandler`.
+//! A client's SASL credentials and its side of the exchange. Source: `SaslClientCallbackHandler`.
 //!
 //! Differs: librdkafka's `sasl.mechanisms`, `sasl.username` and `sasl.password` work too.
 
@@ -66,7 +66,7 @@ impl SaslClient {
         SaslClient::with(mechanism, settings, &context)
     }
 
-    /// Returns whether a client names no mechanism, and has nothing for the default one either.
+    /// Returns whether neither `sasl.mechanism` nor credentials for the default, GSSAPI, are set.
     pub(crate) fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
         Ok(settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).is_none() && !gssapi::client::is_configured(settings)?)
     }
@@ -114,8 +114,7 @@ impl SaslClient {
         self.mechanism
     }
 
-    /// Gets the secret now if that may take longer than a connection waits, as a command does that
-    /// asks for a passphrase.
+    /// Prefetches credentials that may outlast the connection timeout, as at a passphrase prompt.
     pub(crate) fn prepare(&self, now_ms: i64) -> Fetching<'_, ()> {
         Box::pin(async move {
             match &self.credentials {
@@ -169,7 +168,7 @@ impl fmt::Debug for SaslClient {
     }
 }
 
-/// Refuses Java classes whose work ottla does not do.
+/// Rejects configured Java classes for which ottla has no equivalent.
 fn check_classes(settings: &Settings, is_strimzi: bool) -> Result<(), SettingError> {
     let properties = [java_class::CLIENT_HANDLER, java_class::LOGIN];
     properties.into_iter().chain((!is_strimzi).then_some(java_class::LOGIN_HANDLER)).try_for_each(|it| it.read(settings).map(drop))
@@ -222,7 +221,7 @@ impl Account {
     }
 }
 
-/// The client's half of one login.
+/// The client side of one SASL exchange.
 pub struct ClientExchange(State);
 
 enum State {

@@ -5,7 +5,7 @@ pub(super) const HEADER: &str = "n,,";
 
 /// Splits a client's first message into the authorization id, which may be empty, and the rest.
 pub(super) fn split_header(message: &[u8]) -> Option<(String, &str)> {
-    // With `y`, the client could bind the login to the channel and has seen that the broker cannot.
+    // The flag `y` means that the client supports channel binding but the broker does not.
     let (id, rest) = str::from_utf8(message).ok()?.strip_prefix(['n', 'y'])?.strip_prefix(',')?.split_once(',')?;
     Some((if id.is_empty() { String::new() } else { unescape(id.strip_prefix("a=")?)? }, rest))
 }

@@ -1,5 +1,4 @@
-//! Both halves of a SASL login with PLAIN, SCRAM, OAUTHBEARER or GSSAPI, and the client's half with
-//! AWS_MSK_IAM.
+//! SASL clients and servers for PLAIN, SCRAM, OAUTHBEARER and GSSAPI, and an AWS_MSK_IAM client.
 //!
 //! An exchange takes a message and returns the next one. The broker and the client carry the
 //! messages in SaslAuthenticate requests.

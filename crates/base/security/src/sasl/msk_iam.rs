@@ -2,7 +2,7 @@
 //! mechanism AWS_MSK_IAM sends it as JSON, and OAUTHBEARER as a URL in base64. Source:
 //! aws-msk-iam-auth.
 //!
-//! Differs: a profile or a role that fails is an error, and never gives way to the usual
+//! Differs: a profile or a role that fails is an error, and never falls back to the default
 //! credentials. The broker's host name gives the region with OAUTHBEARER too.
 
 use std::time::Duration;
@@ -48,7 +48,7 @@ const OTHER_OPTIONS: [&str; 8] = [
 pub(super) struct MskIam(Provider);
 
 impl MskIam {
-    /// Returns `None` if the properties ask for another login.
+    /// Returns `None` if the properties do not select MSK IAM authentication.
     pub(super) fn new(settings: &Settings, mechanism: &str) -> Result<Option<MskIam>, SettingError> {
         let names = |class| [LOGIN_HANDLER.key, CLIENT_HANDLER.key].iter().any(|key| settings.text(key) == Some(class));
         let handler = match mechanism {
@@ -68,7 +68,7 @@ impl MskIam {
             return Err(settings.error(oauth::TOKEN_URL, "the handler of AWS makes its own tokens: remove one of the two"));
         }
         let context = JaasContext::of_client(settings)?;
-        // Either module may have the options. To ignore those of the other could mean another identity.
+        // Read both modules' options, since ignoring one could select the wrong identity.
         let mut module = context.module(jaas::OAUTH_MODULE);
         module.options.extend(context.module(jaas::IAM_MODULE).options);
         let provider = provider(&module, command::time_limit(settings)?).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;

@@ -1,4 +1,4 @@
-//! Why a client cannot begin a login.
+//! The error for a client that cannot obtain its SASL credentials.
 
 /// The client has nothing to log in with, such as a token or a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,7 +8,7 @@ pub struct NoLogin {
     pub is_final: bool,
 }
 
-/// A server that issues credentials may come back, so a failure is not final unless it says so.
+/// Errors are retriable by default, because the server that issues credentials may recover.
 impl From<String> for NoLogin {
     fn from(reason: String) -> NoLogin {
         NoLogin { reason, is_final: false }

@@ -30,7 +30,7 @@ impl PasswordCommand {
     /// Returns `None` if the properties name no command.
     pub(super) fn new(settings: &Settings, scram: Option<Mechanism>) -> Result<Option<PasswordCommand>, SettingError> {
         let Some(command) = SecretCommand::new(settings, PASSWORD_COMMAND)? else { return Ok(None) };
-        // As with a written password, `sasl.username` counts after the JAAS text and before the file.
+        // As with a literal password, the precedence is JAAS config, `sasl.username`, JAAS file.
         let named = settings.text("sasl.username").filter(|_| settings.text(jaas::PROPERTY).is_none());
         let context = if named.is_some() { JaasContext::default() } else { JaasContext::of_client(settings)? };
         let own = context.module(if scram.is_some() { jaas::SCRAM_MODULE } else { jaas::PLAIN_MODULE });
@@ -56,7 +56,7 @@ impl PasswordCommand {
             Some(mechanism) => Password::Scram(Arc::new(ScramClient::new(mechanism, user, password, self.is_token))),
             None => Password::Plain { user, password },
         };
-        // An old password is not a fallback: if it has changed, the broker's refusal would be final.
+        // Never fall back to an expired password: if it has changed, the rejection would be fatal.
         let until_ms = now_ms.saturating_add(self.command.reuse_ms);
         Ok(Lease { value, renew_at_ms: until_ms, expires_at_ms: until_ms })
     }

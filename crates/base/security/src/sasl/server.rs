@@ -1,4 +1,4 @@
-//! The mechanisms of a listener, and the broker's half of one login. Source: `SaslChannelBuilder`.
+//! A listener's SASL mechanisms and the server side of the exchange. Source: `SaslChannelBuilder`.
 //!
 //! Differs: SCRAM and OAUTHBEARER need no JAAS text. A listener that has other mechanisms opens
 //! without GSSAPI if that cannot be set up.
@@ -44,7 +44,7 @@ enum Prepared {
     AwaitsKeys(LoginModule),
 }
 
-/// Checks that the next start could set up the mechanisms of `listener`. It does not ask an issuer.
+/// Validates the SASL settings of `listener` for the next restart, without contacting an issuer.
 pub fn check_mechanisms(settings: &Settings, listener: &str) -> Result<(), SettingError> {
     let prepared = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() }.prepare_all(settings, listener)?;
     let mut with_keys = prepared.iter().filter(|(_, prepared)| matches!(prepared, Prepared::AwaitsKeys(_)));
@@ -95,7 +95,7 @@ impl SaslServer {
 
     fn prepare(&mut self, mechanism: Mechanism, of_listener: &Settings, listener: &str) -> Result<Prepared, SettingError> {
         let settings = &of_listener.of_mechanism(mechanism.name());
-        // Strimzi's validator checks the classes beside it.
+        // Strimzi's validator checks the other configured classes itself.
         if mechanism != Mechanism::OAuthBearer || !strimzi::broker::is_named(settings) {
             for property in [java_class::SERVER_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
                 property.read(settings)?;
@@ -133,7 +133,7 @@ impl SaslServer {
         self.mechanisms.iter().map(|(name, _)| *name).collect()
     }
 
-    /// Returns what the operator should know about the properties. The caller adds the listener.
+    /// Returns warnings about the settings. The caller adds the listener's name.
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.clone()
     }
@@ -151,7 +151,7 @@ impl fmt::Debug for SaslServer {
     }
 }
 
-/// The broker's half of one login.
+/// The server side of one SASL exchange.
 pub struct ServerExchange {
     mechanism: &'static str,
     state: State,

@@ -1,4 +1,4 @@
-//! What a broker makes of one message of a login.
+//! The result of processing one SASL message on the broker.
 
 use std::fmt;
 
@@ -66,7 +66,7 @@ impl Refusal {
     }
 }
 
-/// Refuses a user who asks to act as somebody else.
+/// Rejects an authorization id that differs from the authenticated user.
 pub(super) fn check_authorization_id(id: &str, user: &str) -> Result<(), Refusal> {
     if id.is_empty() || id == user {
         return Ok(());

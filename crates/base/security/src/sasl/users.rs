@@ -1,4 +1,4 @@
-//! What a login looks up in the cluster's metadata.
+//! The SCRAM credentials and delegation tokens that authentication looks up in the metadata.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub trait Users {
     fn token(&self, token_id: &str) -> Option<TokenUser>;
 }
 
-/// What the cluster stores of a password. Source: `ScramCredential`.
+/// A user's stored SCRAM credential. Source: `ScramCredential`.
 #[derive(Clone)]
 pub struct ScramUser {
     pub salt: Bytes,
@@ -28,7 +28,7 @@ impl fmt::Debug for ScramUser {
     }
 }
 
-/// Whom a delegation token stands for, and until when.
+/// The owner and expiry time of a delegation token.
 #[derive(Clone, Debug)]
 pub struct TokenUser {
     pub owner: Principal,

@@ -10,7 +10,7 @@ use crate::ber::{INTEGER, OCTET_STRING, SEQUENCE, Value, encode};
 use crate::provider::PROVIDER;
 use crate::x509::certificate::Certificate;
 
-/// What one side presents in a handshake.
+/// A private key and certificate chain to present in a TLS handshake.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// Never empty.
@@ -42,13 +42,13 @@ impl Identity {
     }
 }
 
-/// Returns the secret number of an EC key, which is in the format SEC1 or PKCS#8.
+/// Returns the private scalar of an EC key in SEC1 or PKCS#8 format.
 fn elliptic_curve_secret(key: &[u8]) -> Option<&[u8]> {
     let of_sec1 = |key| Value::read(key)?.item(1).filter(|secret| secret.tag == OCTET_STRING).map(|secret| secret.content);
     of_sec1(key).or_else(|| of_sec1(Value::read(key)?.item(2).filter(|inner| inner.tag == OCTET_STRING)?.content))
 }
 
-/// Java stores an EC key without its public half, which ring needs. ring checks that the two fit.
+/// Adds the public key, which Java omits from EC keys and ring needs. ring checks that they match.
 fn with_public_key(secret: &[u8], public_key: &[u8]) -> PrivateKeyDer<'static> {
     const BIT_STRING: u8 = 0x03;
     const PUBLIC_KEY: u8 = 0xa1;

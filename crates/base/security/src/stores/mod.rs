@@ -45,7 +45,7 @@ enum StoredKey {
     Plain(Vec<u8>),
     /// An `EncryptedPrivateKeyInfo`.
     Encrypted(Vec<u8>),
-    /// A key that only matters if the store is used as a keystore.
+    /// An unreadable key, which is an error only if the store is used as a keystore.
     Unusable(StoreError),
 }
 
@@ -64,8 +64,7 @@ impl StoredKey {
 pub struct Store {
     /// Each key has its chain, which begins with the key's own certificate.
     keys: Vec<(StoredKey, Vec<Certificate>)>,
-    /// What counts if the store is a truststore. As in Java, that includes each key's own
-    /// certificate.
+    /// The certificates trusted if this is a truststore. As in Java, includes each key's own.
     trusted: Vec<Certificate>,
 }
 
@@ -113,7 +112,7 @@ impl Store {
     }
 }
 
-/// Returns what `read` has found in a store, which is damaged if it has found nothing.
+/// Runs a parser, mapping `None` to the error for a corrupt store.
 fn expect<T>(read: impl FnOnce() -> Option<T>) -> Result<T, StoreError> {
     read().ok_or(StoreError::Damaged)
 }

@@ -1,8 +1,8 @@
 //! The format that `keytool` and `openssl pkcs12` write. Sources: RFC 7292, Java's
 //! `PKCS12KeyStore`.
 //!
-//! Differs: Java trusts only certificates with its own mark, so a truststore made by OpenSSL looks
-//! empty to it. Here all certificates count if a store has neither marks nor keys.
+//! Differs: Java trusts only certificates with its trust attribute, so an OpenSSL truststore looks
+//! empty to it. Here all are trusted if a store has neither such attributes nor keys.
 
 use super::encryption::{check_mac, decrypt};
 use super::{Store, StoreError, StoredKey, expect};

@@ -1,4 +1,4 @@
-//! TLS for the side that connects.
+//! Client-side TLS.
 //!
 //! Differs: a Java client reads its stores once. This one notices when the files are replaced.
 
@@ -20,7 +20,7 @@ use crate::settings::{SettingError, Settings};
 use crate::x509::certificate::{Certificate, Side};
 use crate::x509::trust::Trust;
 
-/// The least time between two looks at the files.
+/// The minimum interval between checks for changed keystore and truststore files.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The TLS settings of a client, or of a node that connects to another.
@@ -39,9 +39,9 @@ struct Loaded {
     trust: Arc<Trust>,
     /// Made when it is first needed.
     config: Option<Arc<ClientConfig>>,
-    /// `None` if the client does not look at its files by itself.
+    /// When to check the files for changes next. `None` if automatic reloading is off.
     next_look: Option<Instant>,
-    /// Why the files were refused at the last look, so that the log says it once.
+    /// The error of the last reload, kept so that it is logged only once.
     refusal: Option<SettingError>,
 }
 
@@ -52,8 +52,7 @@ impl Loaded {
         Ok(())
     }
 
-    /// Takes the files if they have changed and are usable. A file may be missing or half written
-    /// for a moment while it is replaced.
+    /// Reloads changed files if valid. During replacement a file may be missing or half written.
     fn refresh(&mut self, settings: &Settings, now: Instant) {
         self.next_look = Some(now + LOOK_INTERVAL);
         let duties = Duties { connects: true, ..Duties::default() };
@@ -92,8 +91,8 @@ impl ClientTls {
         Arc::clone(loaded.config.insert(config))
     }
 
-    /// Stops looking at the files, because a node changes them together with those of its listener.
-    /// If this client replaces another, it continues with the certificates of that one.
+    /// Disables automatic reloading, because a node reloads these files together with its
+    /// listener's. Takes over the certificates of `predecessor`, if any.
     #[doc(hidden)]
     pub fn leave_renewals_to_node(&self, predecessor: Option<&ClientTls>) -> Result<(), SettingError> {
         self.loaded.lock().next_look = None;
@@ -129,7 +128,7 @@ impl ClientTls {
         all
     }
 
-    /// Returns what the user should know about settings that were accepted.
+    /// Returns warnings about the settings.
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.clone()
     }

@@ -1,10 +1,10 @@
-//! Whether new keys and a new truststore will work. Every change of a running node or client passes
-//! [`Duties::check_change`]. Sources: `SslFactory`, `CertificateEntries`, `SslEngineValidator`.
+//! Validates a new keystore and truststore before a running node or client uses them
+//! ([`Duties::check_change`]). Sources: `SslFactory`, `CertificateEntries`, `SslEngineValidator`.
 //!
-//! Nodes change one after the other, and a node cannot see the files of the others. So it takes its
-//! own old and new files for theirs: each must accept the other, as server and as client.
+//! Nodes are updated one by one and cannot see each other's files. So a node checks that its own
+//! old and new files accept each other, as server and as client.
 //!
-//! Differs: a list that revokes the node's own certificate is taken, because the key may have leaked.
+//! Differs: a CRL that revokes the node's own certificate is accepted, as the key may have leaked.
 
 use rustls::pki_types::UnixTime;
 
@@ -25,24 +25,24 @@ pub(super) const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
 #[derive(Clone, Copy, Default)]
 pub(super) struct Duties<'a> {
     pub(super) serves: bool,
-    /// Whether the keys may have to serve as a client's.
+    /// Whether the keystore may also be used for client authentication.
     pub(super) connects: bool,
-    /// Whether the peers are nodes with files like these.
+    /// Whether the peers are other nodes, with equivalent keystores and truststores.
     pub(super) is_between_nodes: bool,
-    /// Whether the peers know this side by the subject of its certificate.
+    /// Whether peers derive this side's principal from its certificate's subject.
     pub(super) is_known_by_subject: bool,
     /// The names under which peers reach this side.
     pub(super) hosts: &'a [String],
 }
 
 impl Duties<'_> {
-    /// Refuses files with which other nodes must refuse this one. Returns a warning if that depends
-    /// on their files or settings.
+    /// Fails if other nodes will certainly reject this node's certificate. Returns a warning if
+    /// that depends on their files or settings.
     pub(super) fn check_start(&self, own: &Material, other_voters: usize) -> Result<Option<String>, SettingError> {
         let (keys, trust) = (&own.keys.content, own.trust_for_peers()?);
         // Nodes with self-signed certificates need only those of the others in their truststores.
         let is_pinned = keys.0.iter().all(|identity| identity.certificate().is_self_issued());
-        // So do nodes with an authority each. But if several others share one, it is the cluster's.
+        // Likewise with one CA per node. But a CA that several other nodes share is the cluster's.
         let needs_own_authority = other_voters > 1 && trust.certificates.len() == 1;
         let mut doubt = None;
         for side in self.sides() {
@@ -99,7 +99,7 @@ impl Duties<'_> {
         if self.is_known_by_subject {
             check_principal(settings, old_keys, new_keys)?;
         }
-        // A listener's use as a client is checked with the truststore, if it has ever worked.
+        // Use as a client certificate is checked with the truststore, if it worked before.
         let side = if self.serves { Side::Server } else { Side::Client };
         if self.serves || old_keys.0.iter().any(|old| old.certificate().usage_problem(side).is_none()) {
             check_own(new_keys, side).map_err(refuse)?;
@@ -114,7 +114,7 @@ impl Duties<'_> {
                 return Err(refuse(format!("it lacks the certificate of the intermediate authority {issuer}")));
             }
         }
-        // Only clients know which authorities they trust, but the same authority must still vouch.
+        // Client truststores are unknown, but a certificate from the same CA must still verify.
         let has_old_issuer = |new: &Identity| old_keys.0.iter().any(|old| old.certificate().issuer == new.certificate().issuer);
         match &new.trust.content {
             Some(trust) if new_keys.0.iter().all(has_old_issuer) && accepts(trust, old_keys, side, Demand::Coverage).is_ok() => {
@@ -139,21 +139,21 @@ fn any_key(keys: &Keys, check: impl Fn(&Identity) -> Result<(), String>) -> Resu
     keys.0.iter().map(check).min_by_key(Result::is_err).unwrap_or(Ok(()))
 }
 
-/// Checks what every peer checks, whatever it trusts.
+/// Runs the certificate checks that do not depend on the peer's truststore.
 fn check_own(keys: &Keys, side: Side) -> Result<(), String> {
     any_key(keys, |identity| {
         let own = identity.certificate();
         if let Some(problem) = keys::problem(own, side) {
             return Err(format!("the certificate {} {problem}", own.subject));
         }
-        // Links further up may be old cross-signatures that peers do not need.
+        // Certificates higher in the chain may be old cross-signatures that peers do not need.
         let issuers = identity.chain[1..].iter().filter(|link| link.subject == own.issuer && !link.is_self_issued());
         let problem = issuers.map(|issuer| issuer.date_problem(now())).min_by_key(Option::is_some).flatten();
         problem.map_or(Ok(()), |problem| Err(format!("the certificate {} is signed by {}, which {problem}", own.subject, own.issuer)))
     })
 }
 
-/// Checks the path to `trust`. A certificate that has expired is judged as on its last day.
+/// Verifies the chain against `trust`. An expired certificate is checked as of its last valid day.
 fn accepts(trust: &Trust, keys: &Keys, side: Side, demand: Demand) -> Result<(), String> {
     any_key(keys, |identity| {
         let own = identity.certificate();
@@ -161,7 +161,7 @@ fn accepts(trust: &Trust, keys: &Keys, side: Side, demand: Demand) -> Result<(),
     })
 }
 
-/// Refuses lists with which all certificates of an authority would be refused.
+/// Rejects CRLs that would make all certificates of a CA fail verification.
 fn check_lists(new: &Material) -> Result<(), SettingError> {
     let Some(trust) = &new.trust.content else { return Ok(()) };
     let lists = &trust.revocations.lists;
@@ -189,7 +189,7 @@ fn check_no_list_is_lost(old: &Material, new: &Material) -> Result<(), SettingEr
     }
 }
 
-/// Checks that the node keeps a name, and that a super user stays one.
+/// Checks that the new certificate still maps to a principal, and that a super user stays one.
 fn check_principal(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), SettingError> {
     let rules = MappingRules::parse(settings.raw(MAPPING_RULES).unwrap_or("DEFAULT")).map_err(SettingError)?;
     let principal = |identity: &Identity| rules.apply(identity.certificate().subject.text()).map(|name| Principal::user(name).to_string());

@@ -10,8 +10,7 @@ use super::server::ServerTls;
 use crate::principal::Principal;
 use crate::x509::certificate::Side;
 
-/// Connects `client` to `server` without checking the host name. Returns who the server takes the
-/// client for.
+/// Handshakes without host name verification, and returns the client's principal.
 pub fn handshake_in_memory(client: &ClientTls, server: &ServerTls) -> Result<Principal, String> {
     let mut connecting =
         ClientConnection::new(client.config_for_any_host(), Ipv4Addr::LOCALHOST.into()).map_err(|error| client.explain(&error))?;

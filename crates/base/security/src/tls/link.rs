@@ -1,5 +1,5 @@
-//! The two directions in which a node uses the certificates of one listener: it accepts connections
-//! on the listener, and it connects to the same listener of other nodes.
+//! A node's TLS for one listener in both directions: accepting connections on it, and connecting to
+//! the same listener of other nodes.
 //!
 //! Invariant: both directions change together, to files that were read once and checked for both.
 
@@ -22,8 +22,7 @@ pub struct Link<'a> {
     pub hosts: Vec<String>,
 }
 
-/// What [`Link::renew`] has done. It may have taken the truststore and refused the keys, or the
-/// reverse.
+/// The result of [`Link::renew`]. The keystore and the truststore succeed or fail independently.
 pub struct Renewal {
     pub has_changed: bool,
     pub refusal: Option<SettingError>,
@@ -46,12 +45,12 @@ impl Link<'_> {
             .map(|host| format!("other nodes will refuse the certificate, which is not for {host}")))
     }
 
-    /// Checks that [`Link::renew`] would take all that has changed.
+    /// Checks that [`Link::renew`] would accept all changed files.
     pub fn validate(&self) -> Result<(), SettingError> {
         self.successor().whole().map(drop)
     }
 
-    /// Reads the files again, and uses for new connections what has changed and works.
+    /// Reloads the files, and applies the valid changes to new connections.
     pub fn renew(&self) -> Renewal {
         let Successor { taken, refusal } = self.successor();
         let has_changed = taken.is_some();
@@ -65,7 +64,7 @@ impl Link<'_> {
         if let Some((incoming, new)) = self.incoming.zip(taken.clone()) {
             incoming.install(new, &self.settings)?;
         }
-        // At the start the two directions read the files one after the other, so they may differ.
+        // At startup the server and client sides read the files separately, so they may differ.
         let Some((outgoing, new)) = self.outgoing.zip(taken.or_else(|| self.material())) else { return Ok(()) };
         let old = outgoing.material();
         if old.has_keys_of(&new) && old.has_trust_of(&new) { Ok(()) } else { outgoing.install(new) }

@@ -1,7 +1,7 @@
-//! The keys of one side and what it trusts, and how to find their successors.
+//! A loaded keystore and truststore, and how they are reloaded.
 //!
-//! Invariant: the two halves change independently if they cannot change together. So a bad key
-//! never holds up a revocation, and a bad list never holds up a renewed key.
+//! Invariant: if the two cannot be reloaded together, each is tried alone. So a bad key never
+//! blocks a revocation, and a bad CRL never blocks a key rotation.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::x509::trust::Trust;
 #[derive(Clone, Debug)]
 pub(super) struct Material {
     pub(super) keys: Half<Arc<Keys>>,
-    /// `None` stands for the system's authorities, which are loaded only where they are needed.
+    /// `None` means the system's CA certificates, which are loaded only when needed.
     pub(super) trust: Half<Option<Arc<Trust>>>,
 }
 
@@ -26,14 +26,14 @@ pub(super) struct Half<T> {
     can_be_read_again: bool,
 }
 
-/// The outcome of a look at the files. One half may be taken while the other is refused.
+/// The result of a reload. The keystore may be accepted and the truststore rejected, or vice versa.
 #[derive(Default)]
 pub(super) struct Successor {
     pub(super) taken: Option<Material>,
     pub(super) refusal: Option<SettingError>,
 }
 
-/// How one half is read.
+/// The properties and functions for loading either the keystore or the truststore.
 struct Reader<T> {
     properties: &'static [&'static [&'static str]],
     read: fn(&Settings) -> Result<Sources<'_>, SettingError>,
@@ -70,7 +70,7 @@ impl Material {
         Ok(Material { keys: KEYS.half(&keys)?, trust: TRUST.half(&trust)? })
     }
 
-    /// Returns what a side trusts that checks its peers.
+    /// Returns the trust anchors for verifying peers.
     pub(super) fn trust_for_peers(&self) -> Result<Arc<Trust>, SettingError> {
         let trust = self.trust.content.clone().unwrap_or_else(|| Arc::new(system_trust()));
         match sources::demand_for_lists()? {

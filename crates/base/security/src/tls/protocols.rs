@@ -18,14 +18,14 @@ use crate::x509::certificate::Side;
 const ENABLED_PROTOCOLS: &str = "ssl.enabled.protocols";
 const CIPHER_SUITES: &str = "ssl.cipher.suites";
 
-/// Properties that choose parts of Java, and the values that describe what happens here anyway.
+/// Properties that select JVM components, with the values that match ottla's behavior.
 const ONLY_FOR_JAVA: [(&str, &[&str]); 3] = [
     ("ssl.provider", &["SunJSSE"]),
     ("ssl.secure.random.implementation", &[]),
     ("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"]),
 ];
 
-/// The same for properties whose other values could keep peers out, and so must not be ignored.
+/// Like `ONLY_FOR_JAVA`, but other values could restrict peers, so they must not be ignored.
 const JAVA_PLUGINS: [(&str, &[&str]); 2] = [
     ("ssl.engine.factory.class", &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]),
     ("ssl.trustmanager.algorithm", &["PKIX", "SunPKIX", "SunX509", "X509", "X.509"]),
@@ -84,7 +84,7 @@ impl Protocols {
         &self.provider.cipher_suites
     }
 
-    /// Returns a text such as `TLSv1.2 or TLSv1.3`.
+    /// Returns a string such as `TLSv1.2 or TLSv1.3`.
     pub(super) fn version_names(&self) -> String {
         self.versions.iter().copied().map(version_name).collect::<Vec<_>>().join(" or ")
     }
@@ -111,7 +111,7 @@ fn stops_at_tls12(settings: &Settings) -> Result<bool, SettingError> {
     }
 }
 
-/// A list of names, and the property that has it.
+/// The configured protocol, cipher suite or group names, and the property that lists them.
 #[derive(Default)]
 struct Wanted<'a> {
     property: String,
@@ -119,7 +119,7 @@ struct Wanted<'a> {
 }
 
 impl<'a> Wanted<'a> {
-    /// Java's system property counts if Kafka's property is not set.
+    /// Reads Kafka's property, falling back to Java's system property.
     fn of(settings: &'a Settings, key: &str, of_java: &str) -> Result<Wanted<'a>, SettingError> {
         let names = settings.list(key);
         if names.is_empty() { Wanted::of_java(of_java) } else { Ok(Wanted { property: settings.name(key), names }) }
@@ -156,6 +156,6 @@ fn check_java_settings(settings: &Settings, warnings: &mut Vec<String>) -> Resul
         return Err(settings.error(key, format!("ottla cannot run {value}, which is Java code: remove the property")));
     }
     let without_effect = ONLY_FOR_JAVA.into_iter().filter_map(unusual);
-    warnings.extend(without_effect.map(|(key, _)| format!("{} has no effect, because it chooses a part of Java", settings.name(key))));
+    warnings.extend(without_effect.map(|(key, _)| format!("{} has no effect, because it selects a JVM component", settings.name(key))));
     Ok(())
 }

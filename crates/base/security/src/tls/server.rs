@@ -59,13 +59,13 @@ enum ClientAuth {
     Required,
 }
 
-/// What comes from the stores.
+/// The TLS configs built from the current keystore and truststore.
 #[derive(Debug)]
 struct Loaded {
     config: Arc<ServerConfig>,
     /// For clients that offer none of the usual key exchanges.
     with_all_groups: Arc<ServerConfig>,
-    /// Those that a cipher suite can use.
+    /// The keys that an enabled cipher suite can use.
     keys: Arc<Keys>,
     material: Material,
     warnings: Vec<String>,
@@ -115,8 +115,7 @@ impl ServerTls {
         self.install(new, settings).map(|()| true)
     }
 
-    /// Returns one entry for each store and subject. If a store has a certificate and its renewal,
-    /// the later date counts.
+    /// Returns one entry per store and subject, with the latest expiry among duplicates.
     pub fn certificates(&self) -> Vec<CertificateInfo> {
         let loaded = self.loaded();
         let own = loaded.keys.0.iter().flat_map(|identity| &identity.chain).map(|certificate| ("keystore", certificate));
@@ -133,7 +132,7 @@ impl ServerTls {
             .collect()
     }
 
-    /// Returns what the operator should know about settings that were accepted.
+    /// Returns warnings about the settings.
     pub fn warnings(&self) -> Vec<String> {
         [&self.warnings[..], &self.loaded().warnings].concat()
     }
@@ -156,7 +155,7 @@ impl ServerTls {
         self.loaded().material.clone()
     }
 
-    /// Returns what clients are checked against, if they are and an authority may have no list.
+    /// Returns the truststore if clients are verified and a CA is allowed to have no CRL.
     pub(crate) fn trust_with_partial_lists(&self) -> Option<Arc<Trust>> {
         self.loaded().material.trust.content.clone().filter(|trust| trust.revocations.are_partial && self.asks_for_certificates())
     }

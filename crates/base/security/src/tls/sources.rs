@@ -2,8 +2,7 @@
 //! apart from decoding, so that it is cheap to see whether anything has changed. Sources:
 //! `DefaultSslEngineFactory.createKeystore` and `createTruststore`.
 //!
-//! Differs: a store's type need not match its content, and a password that a store does not need is
-//! not an error.
+//! Differs: a store's type need not match its content, and unneeded passwords are ignored.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -22,7 +21,7 @@ use crate::x509::certificate::Certificate;
 use crate::x509::revocation::{self, RevocationList, Revocations};
 use crate::x509::trust::Trust;
 
-/// The properties of which one may be set. Kafka's come first, and the last two are librdkafka's.
+/// Mutually exclusive properties for the private key: two of Kafka's, then two of librdkafka's.
 const KEY: &[&str] = &["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"];
 const CHAIN: &[&str] = &["ssl.keystore.certificate.chain", "ssl.certificate.location", "ssl.certificate.pem"];
 const TRUST: &[&str] = &["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
@@ -47,7 +46,7 @@ impl std::fmt::Debug for Fingerprint {
     }
 }
 
-/// The bytes of the keys, or of what is trusted.
+/// The undecoded contents of a keystore or a truststore.
 pub(super) struct Sources<'a> {
     settings: &'a Settings,
     key: Option<Source<'a>>,
@@ -76,7 +75,7 @@ impl<'a> Sources<'a> {
         }
     }
 
-    /// As in Kafka, Java's truststore counts where the properties name none.
+    /// Reads the truststore. As in Kafka, falls back to the one in Java's system properties.
     pub(super) fn of_trust(settings: &'a Settings) -> Result<Sources<'a>, SettingError> {
         let mut trust = Source::read(settings, TRUST)?;
         check_type_and_password(settings, "truststore", trust.is_some())?;
@@ -122,7 +121,7 @@ impl<'a> Sources<'a> {
         })
     }
 
-    /// Returns `None` if the system's authorities count, and there are no revocation lists.
+    /// Returns `None` if the system's CAs are used and there are no CRLs.
     pub(super) fn truststore(&self) -> Result<Option<Trust>, SettingError> {
         let (certificates, property) = match (&self.trust, java_properties::get(java_properties::TRUSTSTORE)?) {
             (Some(source), Some(option)) if source.property == java_properties::TRUSTSTORE => {
@@ -200,7 +199,6 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Returns the authorities that the operating system trusts.
 pub(super) fn system_trust() -> Trust {
     let certificates = rustls_native_certs::load_native_certs().certs;
     Trust {
@@ -210,7 +208,7 @@ pub(super) fn system_trust() -> Trust {
     }
 }
 
-/// Returns the option of Java that asks for a check of revocation.
+/// Returns the Java system property that enables revocation checking, if set.
 pub(super) fn demand_for_lists() -> Result<Option<&'static SystemProperty>, SettingError> {
     let options = java_properties::all()?;
     Ok(java_properties::REVOCATION.into_iter().filter_map(|name| options.get(name)).find(|option| option.is_true()))

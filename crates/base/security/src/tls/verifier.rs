@@ -1,5 +1,4 @@
-//! Answers rustls' two questions about a peer: whether its certificate is trusted, and whether the
-//! certificate's key has signed the handshake.
+//! The rustls verifiers for a peer's certificate chain and handshake signature.
 
 use std::sync::Arc;
 

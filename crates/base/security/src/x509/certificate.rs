@@ -1,4 +1,4 @@
-//! The facts in a certificate of any version. Source: RFC 5280.
+//! Parses X.509 certificates of any version. Source: RFC 5280.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,6 @@ use super::name::Name;
 use crate::ber::{self, Value};
 use crate::provider::PROVIDER;
 
-/// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Server,
@@ -52,7 +51,7 @@ pub(super) struct Signature {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Policies {
     pub(super) own: Vec<Vec<u8>>,
-    /// The issuer's policies, each with one that stands for it below.
+    /// Pairs of an issuer's policy and the subject's policy that it maps to.
     pub(super) mappings: Vec<(Vec<u8>, Vec<u8>)>,
     /// The number of further certificates after which a policy is required.
     pub(super) required_after: Option<u32>,
@@ -73,7 +72,7 @@ pub(crate) struct PublicKey {
 pub(crate) struct Extensions {
     pub(crate) alternative_names: Vec<AlternativeName>,
     pub(crate) is_authority: bool,
-    /// The number of authorities that may be below this one.
+    /// The maximum number of intermediate CAs below this one.
     pub(crate) max_path_length: Option<u32>,
     /// These three are the encoded values of their extensions.
     pub(super) name_constraints: Option<Vec<u8>>,
@@ -84,7 +83,7 @@ pub(crate) struct Extensions {
     pub(crate) forbids_signing_certificates: bool,
     pub(crate) forbids_signing_handshakes: bool,
     pub(crate) forbidden_sides: Vec<Side>,
-    /// An extension that must be obeyed, but is unknown or malformed.
+    /// A critical or restricting extension that is unknown or malformed.
     pub(crate) not_understood: Option<String>,
 }
 
@@ -118,8 +117,7 @@ impl Certificate {
         self.subject == self.issuer
     }
 
-    /// Returns whether the key of `issuer` made the signature, or `None` if the algorithm is not
-    /// supported.
+    /// Verifies the signature with `issuer`'s key. Returns `None` for an unsupported algorithm.
     pub(crate) fn is_signed_by(&self, issuer: &Certificate) -> Option<bool> {
         self.signature.is_by(&issuer.public_key)
     }
@@ -207,7 +205,7 @@ impl Extensions {
         match extension.parsed_extension() {
             ParsedExtension::SubjectAlternativeName(names) => self.alternative_names = names.general_names.iter().map(Into::into).collect(),
             ParsedExtension::BasicConstraints(basic) => (self.is_authority, self.max_path_length) = (basic.ca, basic.path_len_constraint),
-            // These are decoded where they count.
+            // Name constraints and CRL distribution points are decoded where they are used.
             _ if ["2.5.29.30", "2.5.29.31"].contains(&oid.as_str()) => {}
             ParsedExtension::KeyUsage(usage) => {
                 self.forbids_signing_certificates = !usage.key_cert_sign();

@@ -22,7 +22,7 @@ const EMAIL_ATTRIBUTE: &str = "1.2.840.113549.1.9.1";
 /// Windows' login name, which is constrained as an e-mail address is.
 const USER_PRINCIPAL_NAME: &str = "1.3.6.1.4.1.311.20.2.3";
 
-/// Limits the work that an authority below a trusted one can cause.
+/// Limits the CPU time that a malicious intermediate CA can cause.
 const MAX_COMPARISONS: usize = 250_000;
 
 #[derive(Clone, Copy)]
@@ -37,14 +37,13 @@ struct Constraints<'a> {
     excluded: Vec<GeneralName<'a>>,
 }
 
-/// Checks a path that begins with the peer's certificate. An error continues the words "the
-/// certificate".
+/// Checks a path that starts at the peer's certificate. Errors complete "the certificate …".
 pub(super) fn check(path: &[&Certificate]) -> Result<(), String> {
     for (at, authority) in path.iter().enumerate().skip(1) {
         let Some(encoded) = &authority.extensions.name_constraints else { continue };
         let name = &authority.subject;
         let constraints = Constraints::parse(encoded).ok_or_else(|| format!("is below {name}, whose name constraints are malformed"))?;
-        // An authority that renews its own key need not have a name that it may sign for.
+        // Self-issued intermediates (key rollover) are exempt from name constraints.
         for below in path[..1].iter().chain(path[1..at].iter().filter(|below| !below.is_self_issued())) {
             constraints.check_certificate(below).map_err(|problem| format!("does not meet the name constraints of {name}: {problem}"))?;
         }
@@ -120,7 +119,7 @@ impl<'a> GeneralName<'a> {
         GeneralName { form: value.tag & 0x1f, content: value.content }
     }
 
-    /// Returns the type of an `otherName`. Each type is a form of its own.
+    /// Returns the type OID of an `otherName`. Only names of the same type are compared.
     fn kind(self) -> Option<String> {
         (self.form == OTHER).then(|| Value::read(self.content)?.oid()).flatten()
     }
@@ -146,7 +145,7 @@ impl<'a> GeneralName<'a> {
             URI => Some(is_at(host_of_uri(&self.text()?)?, &base.text()?)),
             DIRECTORY => Some(name::parts(self.content)?.starts_with(&name::parts(base.content)?)),
             ADDRESS => {
-                // Clients take an IPv4 address in the form of IPv6 for that IPv4 address.
+                // Clients treat an IPv4-mapped IPv6 address as that IPv4 address.
                 let mapped = <[u8; 16]>::try_from(self.content).ok().and_then(|bytes| Ipv6Addr::from(bytes).to_ipv4_mapped());
                 let mapped = mapped.map(|address| address.octets());
                 let address = mapped.as_ref().map_or(self.content, |octets| &octets[..]);
@@ -158,7 +157,7 @@ impl<'a> GeneralName<'a> {
         }
     }
 
-    /// A wildcard may stand for an excluded name without being below it.
+    /// Also detects a wildcard name that can match an excluded name without being within it.
     fn overlaps(self, base: GeneralName<'_>) -> Option<bool> {
         Some(self.is_within(base)? || (self.form == DNS && host_name::matches(&self.text()?, &base.text()?)))
     }
@@ -178,7 +177,7 @@ impl<'a> GeneralName<'a> {
     }
 }
 
-/// A base stands for one host, or with a dot in front for all hosts below it.
+/// Returns whether `host` equals `base` or, if `base` starts with a dot, is a subdomain of it.
 fn is_at(host: &str, base: &str) -> bool {
     base.is_empty() || host == base || (base.starts_with('.') && host.ends_with(base))
 }

@@ -1,5 +1,4 @@
-//! Verifies the ECDSA signatures of authorities that ring lacks: those with SHA-512, and those with
-//! the curve P-521.
+//! Verifies the ECDSA certificate signatures that ring does not support: SHA-512 and P-521.
 //!
 //! This takes milliseconds, which is why it serves certificates and not handshakes.
 

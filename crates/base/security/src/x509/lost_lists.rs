@@ -1,12 +1,11 @@
-//! Notices that a revocation list is gone. Where an authority may have no list, losing its list would
-//! let in all whom that has revoked.
+//! Detects a CRL that has disappeared. Where CRLs are optional, that would readmit revoked users.
 
 use std::collections::BTreeMap;
 
 use super::name::printable;
 use super::trust::Trust;
 
-/// The names of the authorities that have a list, each with whether the truststore has it.
+/// The names of the CAs that have a CRL, each with whether the CA is in the truststore.
 pub type ListedAuthorities = BTreeMap<String, bool>;
 
 impl Trust {
@@ -19,9 +18,8 @@ impl Trust {
         listed
     }
 
-    /// Returns an authority of `before` whose revoked users would now get in. Only one that has left
-    /// the truststore may lose its list. One that never was there may be an intermediate authority,
-    /// whose certificate the peers bring.
+    /// Returns a CA in `before` whose CRL is now missing, unless the CA was removed from the
+    /// truststore. A CA that never was in it may be an intermediate that peers present.
     pub(crate) fn lost_list(&self, before: &ListedAuthorities) -> Option<String> {
         let now = self.listed_authorities();
         let is_trusted = |name: &str| self.certificates.iter().any(|it| printable(it.subject.text()) == name);

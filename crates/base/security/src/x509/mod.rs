@@ -1,4 +1,4 @@
-//! What a certificate says, and whether to believe it. Nothing here reads a file or a clock.
+//! X.509 certificate parsing and validation, without file or clock access.
 
 pub(crate) mod certificate;
 mod constraints;

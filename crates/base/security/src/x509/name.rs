@@ -83,10 +83,10 @@ pub(crate) fn printable(text: &str) -> String {
     shown.chain(text.chars().nth(LIMIT).map(|_| '…')).collect()
 }
 
-/// The attributes of one level of a name, each with its object identifier.
+/// A relative distinguished name (RDN): attribute values with their object identifiers.
 pub(super) type Part = Vec<(String, Vec<u8>)>;
 
-/// Returns the levels of a name from the top down, in a form in which equal ones have equal bytes.
+/// Returns a name's RDNs from the root down, normalized for bytewise comparison.
 pub(super) fn parts(der: &[u8]) -> Option<Vec<Part>> {
     const UNIVERSAL: u8 = 0x1c;
     let attribute = |attribute: Value<'_>| {

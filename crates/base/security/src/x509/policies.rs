@@ -15,7 +15,7 @@ pub(super) fn are_met(path: &[&Certificate]) -> bool {
     if path.iter().all(|certificate| certificate.extensions.policies.required_after.is_none()) {
         return true;
     }
-    // The policies that the next certificate may have, and the certificates until each rule begins.
+    // The policies valid for the next certificate, and countdowns until each constraint applies.
     let mut expected = BTreeSet::from([ANY]);
     let [mut until_required, mut until_no_mapping, mut until_no_any] = [u32::MAX; 3];
     for (at, certificate) in path.iter().enumerate().rev() {

@@ -1,8 +1,7 @@
 //! Revocation lists. Source: RFC 5280, sections 5 and 6.3.
 //!
-//! Invariant: where lists are in use, a peer is accepted only if a list that its authority has
-//! signed covers its certificate, has not expired, and does not name it. Only [`PARTIAL`] exempts the
-//! authorities that have no list.
+//! Invariant: if CRLs are used, a peer is accepted only if an unexpired CRL signed by its CA covers
+//! its certificate and does not list it. Only [`PARTIAL`] exempts CAs without a CRL.
 
 use std::sync::OnceLock;
 
@@ -24,7 +23,7 @@ pub(crate) struct RevocationList {
     pub(crate) issuer: Name,
     /// Seconds since 1970.
     pub(crate) next_update: Option<i64>,
-    /// Sorted.
+    /// The revoked serial numbers, sorted.
     serials: Vec<Vec<u8>>,
     scope: Scope,
     signature: Signature,
@@ -32,12 +31,12 @@ pub(crate) struct RevocationList {
     signer: OnceLock<Vec<u8>>,
 }
 
-/// The part of an authority's certificates that a list speaks for.
+/// The subset of a CA's certificates that a CRL covers.
 #[derive(Debug, Default)]
 struct Scope {
     /// A certificate must name one of these as its distribution point, unless there are none.
     points: Vec<Vec<u8>>,
-    /// Whether it is only for authorities, or only for others.
+    /// Whether the CRL covers only CA certificates, or only end-entity certificates.
     is_for_authorities: Option<bool>,
 }
 
@@ -47,21 +46,21 @@ pub(crate) struct Revocations {
     pub(crate) lists: Vec<RevocationList>,
     /// Whether intermediate authorities need a list too, as they do in Java.
     pub(crate) cover_authorities: bool,
-    /// Whether an authority may have no list. It does not count with `cover_authorities`.
+    /// Whether a CA may have no CRL. Ignored with `cover_authorities`.
     pub(crate) are_partial: bool,
 }
 
-/// What a check asks of the lists.
+/// How strictly a certificate is checked against the CRLs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Demand {
     Nothing,
-    /// They speak for the certificate, even if they revoke it.
+    /// A CRL must cover the certificate, but may list it as revoked.
     Coverage,
     NotRevoked,
 }
 
 impl RevocationList {
-    /// An error follows the name of the file.
+    /// Parses a CRL. The error message is meant to follow the file name.
     pub(crate) fn parse(der: &[u8]) -> Result<RevocationList, String> {
         const DAMAGED: &str = "is not a revocation list in PEM or DER, or is damaged";
         let (_, parsed) = CertificateRevocationList::from_der(der).ok().filter(|(rest, _)| rest.is_empty()).ok_or(DAMAGED)?;
@@ -128,8 +127,7 @@ impl Scope {
 }
 
 impl Revocations {
-    /// Checks a path from a peer's certificate to a trusted one. An error continues the words "the
-    /// certificate".
+    /// Checks a certificate path against the CRLs. Errors complete "the certificate …".
     pub(super) fn check(&self, path: &[&Certificate], demand: Demand, now: i64) -> Result<(), String> {
         if self.lists.is_empty() || demand == Demand::Nothing {
             return Ok(());

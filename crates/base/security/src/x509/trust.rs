@@ -23,13 +23,12 @@ use super::name::printable;
 use super::revocation::{Demand, Revocations};
 use super::{constraints, host_name, policies};
 
-/// These limit the work that a peer can cause.
+/// Limits on the verification work that a peer can cause.
 const MAX_CHAIN_LENGTH: usize = 10;
 const MAX_SIGNATURES: usize = 32;
-/// A signature that ring cannot verify counts as this many.
+/// The cost, in ordinary signatures, of one that needs the slow fallback instead of ring.
 const SLOW_SIGNATURE: usize = 6;
 
-/// The certificates that are trusted.
 #[derive(Debug)]
 pub(crate) struct Trust {
     pub(crate) certificates: Vec<Certificate>,
@@ -38,7 +37,7 @@ pub(crate) struct Trust {
     pub(crate) revocations: Revocations,
 }
 
-/// Wraps a clause that says why a certificate is refused.
+/// Converts the reason for rejecting a certificate to a rustls error.
 pub(crate) fn refusal(clause: impl Into<String>) -> CertificateError {
     CertificateError::Other(OtherError(Box::<dyn std::error::Error + Send + Sync>::from(clause.into()).into()))
 }
@@ -61,7 +60,7 @@ impl Trust {
         let others: Vec<_> = others.iter().filter_map(|der| Certificate::parse(der)).collect();
         check_dates(&own, time)?;
         let path = self.find_path(&own, &others, side, time.as_secs() as i64, Demand::NotRevoked).map_err(refusal)?;
-        // Name constraints do not cover the CN, so it counts only for a host that they allow.
+        // Name constraints do not cover the CN, so use it only for a host that they allow.
         host.map_or(Ok(()), |host| host_name::check(&own, host, constraints::allow_host(&path, host)).map_err(refusal))
     }
 
@@ -119,7 +118,7 @@ fn extension_problem(certificate: &Certificate) -> Option<String> {
     certificate.extensions.not_understood.as_deref().map(|oid| format!("has the unknown or malformed extension {}", printable(oid)))
 }
 
-/// A depth-first search. Its errors continue the words "the certificate".
+/// A depth-first search for a certificate path. Errors complete "the certificate …".
 struct Search<'a> {
     trust: &'a Trust,
     others: &'a [Certificate],

@@ -22,8 +22,7 @@ use super::{Completed, Effects, ParkedResponse, WaiterId};
 use crate::java_hash;
 use crate::timers::Now;
 
-/// The protocol type of Kafka's consumers. Other types (Connect) have subscriptions that the
-/// coordinator cannot read.
+/// The protocol type of Kafka's consumers. The coordinator cannot parse other types' subscriptions.
 pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// The state of a group. Its name is the one in DescribeGroups and ListGroups.
@@ -70,8 +69,7 @@ impl fmt::Display for ClassicGroupState {
     }
 }
 
-/// A protocol (assignor) that a member supports, with its metadata (for consumers, the
-/// subscription).
+/// A protocol (assignor) that a member supports, with its metadata (a consumer's subscription).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberProtocol {
     pub name: String,
@@ -129,8 +127,8 @@ pub struct ClassicGroup {
     pub(super) group_id: String,
     pub(super) state: ClassicGroupState,
     pub(super) previous_state: ClassicGroupState,
-    /// When the group entered its current state, in wall-clock milliseconds, or `None` if it was
-    /// loaded from a record that is too old to contain this.
+    /// When the group entered its current state, in wall-clock milliseconds. `None` if loaded from
+    /// an old record version without it.
     pub(super) current_state_timestamp: Option<i64>,
     pub(super) protocol_type: Option<String>,
     pub(super) protocol_name: Option<String>,
@@ -251,8 +249,7 @@ impl ClassicGroup {
         ClassicGroupState::PreparingRebalance.may_follow(self.state)
     }
 
-    /// Adds a member, which becomes the leader if there is none. The caller must have checked its
-    /// protocols.
+    /// Adds a member whose protocols were validated. It becomes the leader if there is none.
     pub(super) fn add(&mut self, member: ClassicGroupMember) {
         if let Some(instance) = &member.group_instance_id {
             self.static_members.insert(instance.clone(), member.member_id.clone());
@@ -299,8 +296,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Sets a member's protocols, timeouts and waiting request. Returns `None` if there is no such
-    /// member.
+    /// Sets a member's protocols, timeouts and parked join. Returns `None` if it is unknown.
     pub(super) fn update_member(
         &mut self,
         member_id: &str,
@@ -341,8 +337,7 @@ impl ClassicGroup {
         if let Some(waiter) = member.awaiting_sync.take() {
             effects.completed.push(Completed { waiter, response: sync_error(ErrorCode::FencedInstanceId) });
         }
-        // The old id must not stay among the members whose SyncGroup is expected, because it would
-        // be removed when that wait ends.
+        // Drop the old id's pending SyncGroup, or the sync timeout would evict it.
         if self.pending_sync_members.remove(old_id) {
             self.pending_sync_members.insert(new_id.to_owned());
         }
@@ -401,8 +396,7 @@ impl ClassicGroup {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
 
-    /// Checks that this is a member of the group, with this instance id. The checks have Kafka's
-    /// order.
+    /// Validates the member id and instance id, in the same order as Kafka.
     pub(super) fn validate_member(&self, member_id: &str, group_instance_id: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance) = group_instance_id {
             match self.static_members.get(instance) {
@@ -432,8 +426,7 @@ impl ClassicGroup {
             let vote = member.protocols.iter().find(|p| self.supported_protocols.get(&p.name) == Some(&everyone))?;
             *votes.entry(&vote.name).or_default() += 1;
         }
-        // Kafka breaks ties by the order of a Java hash map. Doing the same leads to the same
-        // choice.
+        // Break ties by Java's `HashMap` order, to make the same choice as Kafka.
         votes
             .into_iter()
             .min_by_key(|&(name, count)| (std::cmp::Reverse(count), java_hash::bucket(name), name))
@@ -516,12 +509,10 @@ impl ClassicGroup {
     }
 }
 
-/// Returns a JoinGroup response that only contains an error.
 pub(super) fn join_error(member_id: &str, error: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse { member_id: member_id.to_owned(), error_code: error.code(), ..JoinGroupResponse::default() }
 }
 
-/// Returns a SyncGroup response that only contains an error.
 pub(super) fn sync_error(error: ErrorCode) -> ParkedResponse {
     ParkedResponse::Sync(SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() })
 }

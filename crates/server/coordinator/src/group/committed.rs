@@ -10,7 +10,7 @@ use super::admin::list;
 use super::{Group, GroupShard};
 use crate::runtime::reads::View;
 
-/// Returns the state that tells of a group.
+/// Returns the latest shard state for a classic group, and the committed state for others.
 fn source<'a>(view: &View<'a, GroupShard>, group_id: &str) -> &'a GroupShard {
     let is_classic = |shard: &GroupShard| matches!(shard.group(group_id), Some(Group::Classic(_)));
     if is_classic(view.committed) && is_classic(view.latest) { view.latest } else { view.committed }

@@ -1,7 +1,6 @@
 //! The settings of a group coordinator, with Kafka's defaults. Source: `GroupCoordinatorConfig`.
 
-/// The broker's settings for groups. Times are in milliseconds, sizes in bytes unless stated
-/// otherwise.
+/// The broker's group settings. Times are in milliseconds and sizes in bytes, unless noted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupCoordinatorConfig {
     /// `group.min.session.timeout.ms`
@@ -72,7 +71,7 @@ pub struct GroupCoordinatorConfig {
     pub share_initialize_retry_interval_ms: i64,
 }
 
-/// A setting for which a group may have its own value, within limits.
+/// A broker setting that a group config may override within a minimum and a maximum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounded {
     pub default: i32,
@@ -81,7 +80,7 @@ pub struct Bounded {
 }
 
 impl Bounded {
-    /// Returns the value for a group that sets `own`, adjusted to the limits.
+    /// Returns the group's override `own` clamped to the limits, or the default.
     pub fn for_group(self, own: Option<&str>) -> i32 {
         match own.and_then(|own| own.trim().parse::<i32>().ok()) {
             Some(own) => own.min(self.max).max(self.min),
@@ -90,7 +89,7 @@ impl Bounded {
     }
 }
 
-/// The groups that may change their protocol while they have members.
+/// In which direction a non-empty group may migrate between the classic and the consumer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MigrationPolicy {
     Disabled,

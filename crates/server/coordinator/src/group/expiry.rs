@@ -39,9 +39,9 @@ impl GroupShard {
 impl ClassicGroup {
     pub(super) fn is_offset_expired(&self, topic: &str, offset: &OffsetAndMetadata, now_ms: i64, retention_ms: i64) -> bool {
         let since = match (&self.protocol_type, self.state) {
-            // A simple consumer: since its last commit.
+            // For a simple consumer, retention counts from its last commit.
             (None, _) => offset.commit_timestamp_ms,
-            // Since the last member left.
+            // Retention counts from when the last member left.
             (Some(_), ClassicGroupState::Empty) => self.current_state_timestamp.unwrap_or(offset.commit_timestamp_ms),
             // Topics that no member reads any more, if the subscriptions are known.
             (Some(_), ClassicGroupState::Stable) if self.uses_consumer_group_protocol() && self.subscribed_topics.is_some() => {

@@ -33,7 +33,7 @@ impl GroupType {
     }
 }
 
-/// Why a request about a group was refused, with the text for the client.
+/// The error code and message with which a group request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct GroupError {
@@ -52,8 +52,7 @@ impl GroupError {
     }
 }
 
-/// A group of any type. A new type needs a variant here, and the compiler then points to every
-/// match that needs an arm.
+/// A classic, consumer, share or streams group.
 #[derive(Clone, Debug)]
 pub enum Group {
     Classic(Box<ClassicGroup>),
@@ -165,8 +164,7 @@ impl Group {
     /// member's epoch. One without a member is always allowed.
     pub(super) fn validate_offset_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ErrorCode> {
         match self {
-            // The classic protocol has no members in this request, and a dead group has no offsets
-            // to read.
+            // Classic OffsetFetch names no member, and a dead group has no offsets.
             Group::Classic(_) => Ok(()),
             Group::Consumer(group) => group.validate_offset_fetch(member_id, member_epoch),
             Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
@@ -184,7 +182,6 @@ impl Group {
         }
     }
 
-    /// Checks whether the whole group may be deleted.
     pub(super) fn validate_delete(&self) -> Result<(), ErrorCode> {
         match self {
             Group::Classic(group) if group.is_in(ClassicGroupState::Dead) => Err(ErrorCode::GroupIdNotFound),

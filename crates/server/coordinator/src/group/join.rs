@@ -39,7 +39,7 @@ impl GroupShard {
         match self.groups.get(&group_id) {
             None | Some(Group::Classic(_)) => {}
             Some(Group::Consumer(group)) if !group.is_empty() => return self.join_consumer_group(now, client, request, waiter),
-            // The old group has no members and makes room for the new one.
+            // The existing group is empty, so a new classic group replaces it.
             Some(group) if group.group_type().may_become_classic() && group.is_empty() && is_unknown_member => {
                 group_tombstones(group, &mut tombstones);
                 self.groups.remove(&group_id);
@@ -99,7 +99,6 @@ impl GroupShard {
         effects
     }
 
-    /// Cancels all deadlines of a group.
     pub(super) fn cancel_timers(&mut self, group: &ClassicGroup) {
         let group_id = group.group_id.clone();
         self.timers.cancel(&TimerKey::Join { group_id: group_id.clone() });
@@ -239,7 +238,7 @@ impl ClassicGroup {
         self.maybe_prepare_rebalance_or_complete_join(&why, step);
     }
 
-    /// Gives a static member that returned without its member id a new id in its old place.
+    /// Assigns a new member id to a static member that rejoins without one, replacing its old id.
     fn replace_static_member_and_rejoin(
         &mut self,
         client: &ClientContext,
@@ -255,7 +254,7 @@ impl ClassicGroup {
         if self.replace_static_member(&instance, old_member_id, &new_member_id, &mut step.effects).is_none() {
             return;
         }
-        // The old id's deadline finds no member when it expires.
+        // The old id's timer is a no-op when it fires.
         step.schedule_heartbeat(&self.group_id, &new_member_id, old.session_timeout_ms);
         self.update_member(&new_member_id, protocols(&request), request.rebalance_timeout_ms, request.session_timeout_ms, Some(waiter));
         match self.state {
@@ -277,8 +276,7 @@ impl ClassicGroup {
             ClassicGroupState::Stable => {
                 self.maybe_prepare_rebalance_or_complete_join(&reason("static member changes the protocol", &request), step);
             }
-            // The leader may already know the old id and would assign to it, so it must get the
-            // member list again.
+            // The leader may assign to the old member id, so it needs a new member list.
             ClassicGroupState::CompletingRebalance => {
                 self.prepare_rebalance(&reason("static member rejoins", &request), step);
             }
@@ -286,8 +284,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Responds to a replaced static member once the group with its new id is stored, or restores
-    /// the old id.
+    /// Responds to a replaced static member once its new id is stored, or restores the old id.
     ///
     /// Differs: if the request already has its response, because of a rebalance in between or
     /// because the member was replaced again, the new id is in use and stays. Kafka restores the
@@ -319,8 +316,7 @@ impl ClassicGroup {
                 response.skip_assignment = is_leader;
                 self.complete_join(new_id, response, &mut step.effects);
             }
-            // An older client would assign if it found itself to be the leader, so it gets the id
-            // of the old leader.
+            // An older client would reassign if it were the leader, so return the old leader id.
             Ok(()) => {
                 let mut response = self.join_response(new_id, Vec::new());
                 response.leader = replaced.old_leader.unwrap_or_default();
@@ -331,7 +327,7 @@ impl ClassicGroup {
 }
 
 impl Step<'_> {
-    /// Sets or moves the deadline for the member's next sign of life.
+    /// Schedules or resets the member's session timeout.
     pub(super) fn schedule_heartbeat(&mut self, group_id: &str, member_id: &str, timeout_ms: i32) {
         let key = TimerKey::Heartbeat { group_id: group_id.to_owned(), member_id: member_id.to_owned() };
         self.timers.schedule(self.now, key, i64::from(timeout_ms), TimerAction::ExpireMember);

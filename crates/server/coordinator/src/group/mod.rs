@@ -1,5 +1,4 @@
-//! The group coordinator's core: the groups and committed offsets of one partition of
-//! `__consumer_offsets`.
+//! The group coordinator's state machine for one partition of `__consumer_offsets`.
 //!
 //! Source: `GroupMetadataManager`, `OffsetMetadataManager`, `GroupCoordinatorShard`.
 //!
@@ -76,7 +75,7 @@ use streams::settings::StreamsSettings;
 /// The sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientContext {
-    /// The client id in the request's header, or an empty text.
+    /// The client id in the request's header, or an empty string.
     pub client_id: String,
     /// The client's address in Java's format: `/127.0.0.1`.
     pub client_host: String,
@@ -84,7 +83,7 @@ pub struct ClientContext {
     pub api_version: i16,
 }
 
-/// The response to a request that waited.
+/// The response to a JoinGroup or SyncGroup that was parked during a rebalance.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ParkedResponse {
     Join(JoinGroupResponse),
@@ -124,12 +123,11 @@ pub struct ClassicMemberJoined {
     waiter: WaiterId,
     session_timeout_ms: i32,
     rebalance_timeout_ms: i32,
-    /// Set if the member replaced the last one with the consumer protocol, which turns the group
-    /// into a classic one.
+    /// Set if the member replaced the last consumer-protocol one, which downgrades the group.
     conversion: Option<Box<ConversionToClassic>>,
 }
 
-/// The facts about a group that was converted to a classic one which its record does not contain.
+/// The state of a downgraded group that its classic group record does not store.
 #[derive(Clone, Debug)]
 pub struct ConversionToClassic {
     group_id: String,
@@ -153,27 +151,26 @@ pub struct StaticMemberReplaced {
     supports_skipping_assignment: bool,
 }
 
-/// The key of a deadline.
+/// Identifies a timer of the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum TimerKey {
-    /// The session of a member or a pending member, or the limit for a new member's wait in
-    /// JoinGroup.
+    /// The session timeout of a member or pending member, or a new member's join timeout.
     Heartbeat { group_id: String, member_id: String },
     /// The end of a rebalance's join phase.
     Join { group_id: String },
-    /// The limit for the SyncGroups of a generation.
+    /// The timeout for all members of a generation to send SyncGroup.
     Sync { group_id: String },
     /// The next check for expired offsets.
     Expiration,
     /// The session of a member in a group that is not classic.
     Session { group_id: String, member_id: String },
-    /// The limit for a member of a group that is not classic to release its partitions.
+    /// The timeout for a member of a non-classic group to revoke its partitions.
     Rebalance { group_id: String, member_id: String },
     /// The end of a streams group's wait for more members before its first assignment.
     InitialRebalance { group_id: String },
-    /// The limit for a classic member of a consumer group to rejoin.
+    /// The timeout for a classic member of a consumer group to rejoin.
     ClassicJoin { group_id: String, member_id: String },
-    /// The limit for a classic member of a consumer group to request its assignment.
+    /// The timeout for a classic member of a consumer group to request its assignment.
     ClassicSync { group_id: String, member_id: String },
 }
 
@@ -199,8 +196,7 @@ enum TimerAction {
     },
 }
 
-/// The delay before a member is fenced again if the first attempt's records may not have reached
-/// the log.
+/// The delay before fencing a member again, in case the first attempt's write failed.
 const FENCE_RETRY_MS: i64 = 500;
 
 type GroupTimers = Timers<TimerKey, TimerAction>;
@@ -377,8 +373,7 @@ impl GroupShard {
             _ => Effects::default(),
         };
         if !effects.records.is_empty() {
-            // Repeats the step in case its records do not reach the log. If they do, the deadline
-            // finds no member.
+            // Retry in case the write fails. Otherwise the member is gone, making it a no-op.
             self.timers.schedule(now, key, FENCE_RETRY_MS, action);
         }
         effects
@@ -394,7 +389,7 @@ impl GroupShard {
         }
     }
 
-    /// Handles a member that did not leave its epoch in time.
+    /// Fences a member that is still in this epoch when its rebalance timeout expires.
     fn end_rebalance_by_timer(&mut self, now: Now, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
         match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => self.end_consumer_rebalance(now, group_id, member_id, member_epoch),
@@ -479,7 +474,7 @@ impl Shard for GroupShard {
             },
             AfterCommit::GroupEmptied { group_id } => {
                 if let Err(error) = result {
-                    tracing::warn!(group = group_id, %error, "could not write that the group is empty");
+                    tracing::warn!(group = group_id, %error, "could not write the metadata record of the empty group");
                 }
                 Effects::default()
             }
@@ -497,7 +492,7 @@ impl Shard for GroupShard {
         }
     }
 
-    /// Starts the sessions of the members that replay found.
+    /// Starts the sessions of the members that were loaded from the log.
     fn on_loaded(&mut self, now: Now) -> Effects {
         let mut all = Effects::default();
         let ids: Vec<(String, GroupType)> = self.groups.iter().map(|(id, group)| (id.clone(), group.group_type())).collect();

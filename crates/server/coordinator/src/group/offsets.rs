@@ -87,7 +87,7 @@ impl OffsetMap {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Offsets {
     committed: OffsetMap,
-    /// By producer id.
+    /// The offsets of open transactions, by producer id.
     pending: HashMap<i64, OffsetMap>,
     /// The open transactions with an offset for a group's partition.
     open: HashMap<String, BTreeMap<(String, i32), BTreeSet<i64>>>,
@@ -200,8 +200,7 @@ impl GroupShard {
         match record {
             GroupRecord::OffsetCommit(key, value) => {
                 if value.is_some() && !self.groups.contains_key(&key.group) {
-                    // A consumer that only commits has a "simple" group, without members or
-                    // protocol.
+                    // A consumer that only commits has a "simple" group: no members or protocol.
                     self.groups.insert(key.group.clone(), Group::Classic(Box::new(ClassicGroup::empty(&key.group, None))));
                 }
                 self.offsets.replay(record_offset, producer_id, &key.group, &key.topic, key.partition, value);
@@ -318,7 +317,7 @@ impl GroupShard {
             },
             Some(group) => {
                 let permission = group.validate_offset_commit(member_id, instance, epoch, false, client.api_version)?;
-                // In the classic protocol a commit is also a sign of life.
+                // In the classic protocol a commit also counts as a heartbeat.
                 self.with_group(now, &request.group_id, |group, step| {
                     if matches!(group.state, ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance) {
                         group.renew_session(member_id, step);
@@ -367,8 +366,7 @@ impl GroupShard {
                         .iter()
                         .map(|&partition| {
                             let offset = if exists { self.offsets.get(group_id, &topic.name, partition) } else { None };
-                            // A topic that was deleted and created again under the same name has no
-                            // offsets yet.
+                            // A deleted and recreated topic has no offsets yet.
                             let offset =
                                 offset.filter(|o| o.topic_id.is_zero() || topic.topic_id.is_zero() || o.topic_id == topic.topic_id);
                             response(partition, &topic.name, offset)
@@ -432,8 +430,7 @@ impl GroupShard {
         records.extend(committed.chain(pending).map(|(topic, partition)| offset_commit_tombstone(group_id, topic, partition)));
     }
 
-    /// Removes the offsets and share partitions of deleted topics, which are given as names and
-    /// ids.
+    /// Removes the offsets and share partitions of deleted topics, given by name and id.
     pub fn on_topics_deleted(&mut self, deleted: &[(String, Uuid)]) -> Effects {
         let mut gone = BTreeSet::new();
         for map in std::iter::once(&self.offsets.committed).chain(self.offsets.pending.values()) {
@@ -479,8 +476,7 @@ impl ClassicGroup {
             return Err(ErrorCode::UnknownMemberId);
         }
         if !is_transactional && self.is_in(ClassicGroupState::CompletingRebalance) {
-            // The member belongs to the new generation but has no assignment yet, so it has nothing
-            // to commit.
+            // The member has no assignment in the new generation yet, so it cannot commit.
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(())
@@ -502,7 +498,7 @@ fn utf16_len_exceeds(text: &str, limit: usize) -> bool {
     text.len() > limit && text.encode_utf16().count() > limit
 }
 
-/// Returns the group that a record describes.
+/// Rebuilds a classic group from its metadata record.
 fn loaded_group(group_id: &str, value: GroupMetadataValue) -> ClassicGroup {
     let mut group = ClassicGroup::empty(group_id, (value.current_state_timestamp != -1).then_some(value.current_state_timestamp));
     group.state = if value.members.is_empty() { ClassicGroupState::Empty } else { ClassicGroupState::Stable };

@@ -33,8 +33,7 @@ impl ClassicGroup {
         self.transition_to(step.now, ClassicGroupState::PreparingRebalance);
         tracing::info!(group = self.group_id, generation = self.generation_id, reason, "preparing to rebalance");
         if is_initial {
-            // The members of a new group arrive one after the other. A short wait avoids a
-            // rebalance for each of them.
+            // A new group's members arrive one by one. A short delay avoids a rebalance for each.
             let delay_ms = step.config.initial_rebalance_delay_ms;
             let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
             self.schedule_join(delay_ms, TimerAction::InitialJoin { delay_ms, remaining_ms }, step);
@@ -62,8 +61,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase if all members have joined. An initial rebalance only ends at its
-    /// deadline.
+    /// Ends the join phase if all members have joined, except in an initial rebalance.
     pub(super) fn maybe_complete_join_phase(&mut self, step: &mut Step<'_>) {
         if self.is_in(ClassicGroupState::PreparingRebalance)
             && self.previous_state != ClassicGroupState::Empty
@@ -73,8 +71,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase with the members that have joined. Dynamic members that have not are
-    /// removed.
+    /// Ends the join phase, removing the dynamic members that have not rejoined.
     pub(super) fn complete_join_phase(&mut self, step: &mut Step<'_>) {
         step.timers.cancel(&TimerKey::Join { group_id: self.group_id.clone() });
         let absent: Vec<String> =
@@ -91,8 +88,7 @@ impl ClassicGroup {
             return;
         }
         if !self.members.is_empty() && !self.maybe_elect_new_joined_leader() {
-            // Only static members are left and none has rejoined. They may do so until their
-            // sessions expire.
+            // Only static members remain. They may rejoin until their sessions expire.
             tracing::warn!(group = self.group_id, "no member has rejoined, still waiting");
             self.schedule_join(self.rebalance_timeout_ms(), TimerAction::CompleteJoin, step);
             return;
@@ -120,7 +116,7 @@ impl ClassicGroup {
         step.timers.schedule(step.now, key, i64::from(self.rebalance_timeout_ms()), action);
     }
 
-    /// Handles a member that was silent for its session timeout.
+    /// Removes a member whose session has timed out.
     pub(super) fn expire_member(&mut self, member_id: &str, step: &mut Step<'_>) {
         if self.is_in(ClassicGroupState::Dead) {
             return;
@@ -155,14 +151,12 @@ impl ClassicGroup {
         self.remove(member_id);
     }
 
-    /// Differs: Kafka never responds to the parked SyncGroup of a removed member, so its client
-    /// runs into a timeout.
+    /// Differs: Kafka lets the parked SyncGroup of a removed member time out.
     fn drop_parked_sync(&mut self, member_id: &str, step: &mut Step<'_>) {
         self.complete_sync(member_id, super::sync::sync_response(ErrorCode::UnknownMemberId), &mut step.effects);
     }
 
-    /// Removes members of this generation that never requested their assignment, and starts a
-    /// rebalance for the others.
+    /// Removes this generation's members that never sent SyncGroup, and starts a rebalance.
     pub(super) fn expire_pending_sync(&mut self, generation_id: i32, step: &mut Step<'_>) {
         let expected = matches!(self.state, ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable);
         if generation_id != self.generation_id || !expected || self.pending_sync_members.is_empty() {

@@ -126,8 +126,7 @@ fn versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     M::decode(&mut reader, version)
 }
 
-/// Returns a record of a classic group's current state, with each member's assignment from
-/// `assignment`.
+/// Returns a classic group's metadata record, with member assignments from `assignment`.
 pub(super) fn group_metadata_record(group: &ClassicGroup, assignment: impl Fn(&ClassicGroupMember) -> Bytes) -> GroupRecord {
     let protocol = group.protocol_name.as_deref().unwrap_or("");
     let members = group

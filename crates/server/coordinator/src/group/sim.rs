@@ -13,11 +13,10 @@ use super::tests::acknowledged::Acknowledged;
 use super::*;
 
 const HISTORIES: u64 = 1_000;
-/// Many short histories find more than a few long ones.
+/// One in this many random runs is long. Many short runs find more bugs than a few long ones.
 const LONG_EVERY: u64 = 200;
 const STEPS: [usize; 2] = [40, 1_500];
 
-/// The current activity of a simulated client.
 #[derive(Clone, Debug, PartialEq)]
 enum Doing {
     Nothing,
@@ -46,7 +45,7 @@ struct Sim {
     /// The highest generation seen since the group was created.
     generation: i32,
     acknowledged: Acknowledged,
-    /// The part of the log that is committed while the rest is held back.
+    /// The length of the committed prefix of the log while commits are delayed.
     committed: usize,
     next_offset: i64,
     /// Every assignment that a leader has sent.
@@ -252,7 +251,7 @@ impl Sim {
                 client.members = response.members.iter().map(|m| m.member_id.clone()).collect();
                 client.doing = Doing::Joined;
                 if client.is_leader {
-                    assert!(client.members.contains(&client.member_id), "seed {}: a leader is a member", self.seed);
+                    assert!(client.members.contains(&client.member_id), "seed {}: the leader must be a member", self.seed);
                 }
             }
             ErrorCode::MemberIdRequired => {
@@ -280,7 +279,7 @@ impl Sim {
     fn check(&mut self) {
         if let Some(group) = self.h.shard.classic_group("g") {
             let seed = self.seed;
-            assert!(group.generation_id() >= self.generation, "seed {seed}: the generation went back");
+            assert!(group.generation_id() >= self.generation, "seed {seed}: the generation decreased");
             self.generation = group.generation_id();
             the_leader_is_a_member(group, seed);
             counts_agree_with_members(group, seed);
@@ -335,7 +334,7 @@ fn counts_agree_with_members(group: &ClassicGroup, seed: u64) {
         assert!(!group.has_member(pending), "seed {seed}: {pending} is pending and a member");
     }
     for pending in &group.pending_sync_members {
-        assert!(group.has_member(pending), "seed {seed}: the sync of {pending} is awaited, who is no member");
+        assert!(group.has_member(pending), "seed {seed}: SyncGroup is pending for non-member {pending}");
     }
 }
 
@@ -364,7 +363,7 @@ fn every_member_has_a_deadline_or_waits(shard: &GroupShard, group: &ClassicGroup
     for member in group.members() {
         let key = TimerKey::Heartbeat { group_id: "g".to_owned(), member_id: member.member_id.clone() };
         let waits = member.is_awaiting_join() || member.is_awaiting_sync();
-        assert!(waits || shard.timers.is_set(&key), "seed {seed}: {} would stay for ever", member.member_id);
+        assert!(waits || shard.timers.is_set(&key), "seed {seed}: member {} has no session timeout", member.member_id);
     }
 }
 

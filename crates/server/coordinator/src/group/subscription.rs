@@ -9,8 +9,7 @@ use bytes::Bytes;
 use ottla_wire::protocol::codec::{Message, Reader, Writer};
 use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 
-/// Returns the version at the beginning of a subscription or assignment, or `None` if it is
-/// invalid.
+/// Returns the version prefix of a subscription or assignment, or `None` if it is invalid.
 pub(super) fn version(metadata: &Bytes) -> Option<i16> {
     Reader::new(metadata.clone()).i16().ok().filter(|&version| version >= 0)
 }
@@ -20,7 +19,7 @@ pub(super) fn subscription(metadata: &Bytes) -> Option<ConsumerProtocolSubscript
     decode(metadata)
 }
 
-/// Decodes a whole assignment in the same way.
+/// Decodes an assignment. An unknown version is read as the newest known one.
 pub(super) fn assignment(assignment: &Bytes) -> Option<ConsumerProtocolAssignment> {
     decode(assignment)
 }
@@ -41,7 +40,7 @@ pub(super) fn encode_assignment(assignment: &ConsumerProtocolAssignment, version
     writer.i16(version);
     match assignment.encode(&mut writer, version) {
         Ok(()) => writer.into_bytes(),
-        // The names and numbers of existing partitions always fit.
+        // Unreachable in practice: existing topic names and partition numbers always encode.
         Err(error) => {
             tracing::error!(%error, "an assignment cannot be encoded");
             Bytes::new()

@@ -29,8 +29,7 @@ impl GroupShard {
         }
     }
 
-    /// Handles a Heartbeat. `RebalanceInProgress` asks the member to rejoin, but still renews its
-    /// session.
+    /// Handles a Heartbeat. `RebalanceInProgress` requests a rejoin, but renews the session.
     pub fn heartbeat(&mut self, now: Now, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         if matches!(self.groups.get(&request.group_id), Some(Group::Consumer(_))) {
             return self.heartbeat_consumer_group(now, request);
@@ -199,7 +198,6 @@ fn answer(waiter: WaiterId, response: SyncGroupResponse) -> Completed {
     Completed { waiter, response: ParkedResponse::Sync(response) }
 }
 
-/// Returns a SyncGroup response that only contains an error.
 pub(super) fn sync_response(error: ErrorCode) -> SyncGroupResponse {
     SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() }
 }

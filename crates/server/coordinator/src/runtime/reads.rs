@@ -1,9 +1,9 @@
-//! Reads that neither show what is not committed nor wait for a write that cannot commit. Source:
+//! Coordinator reads that see only committed state and do not block on a stalled write. Source:
 //! `CoordinatorRuntime.scheduleReadOperation`.
 //!
-//! A shard's state includes records that are not committed yet. A read looks at that state and is
-//! answered when they are, which normally takes a millisecond. If the high watermark stands still,
-//! the log is loaded up to there into a second shard, the *committed copy*, which answers instead.
+//! A shard's state includes uncommitted records, so a read normally waits about a millisecond for
+//! them to commit. If the high watermark stalls, the log is loaded up to it into a second shard,
+//! the *committed copy*, which serves the read instead.
 //!
 //! Invariant: a read sees every write that this shard had acknowledged when the read arrived.
 //!
@@ -22,10 +22,10 @@ use super::{NewShard, PartitionLoader, Shard, operation_error};
 const PATIENCE_MS: u64 = 200;
 /// The committed copy is dropped when no read has needed it for this time.
 const KEEP_MS: u64 = 60_000;
-/// The pause after a committed copy could not be loaded.
+/// The backoff after a committed copy failed to load.
 const RETRY_MS: u64 = 5000;
 
-/// What a read looks at. Both states are the same one unless a commit is overdue.
+/// The shard states visible to a read. They differ only while a commit is stalled.
 pub struct View<'a, S> {
     /// The state at the high watermark.
     pub committed: &'a S,
@@ -37,21 +37,21 @@ pub struct View<'a, S> {
 }
 
 impl<S> View<'_, S> {
-    /// Returns the answer unless an uncommitted record changes it.
+    /// Returns the read's result if it is the same for the committed and the latest state.
     pub fn stable<T: PartialEq>(&self, read: impl Fn(&S) -> T) -> Option<T> {
         let answer = read(self.committed);
         (std::ptr::eq(self.committed, self.latest) || answer == read(self.latest)).then_some(answer)
     }
 
-    /// Returns the committed answer unless it may be older than a write that was acknowledged.
+    /// Reads the committed state. Returns `None` if the result could miss an acknowledged write.
     pub fn acknowledged<T: PartialEq>(&self, read: impl Fn(&S) -> T) -> Option<T> {
         if self.may_lack_acknowledged { self.stable(read) } else { Some(read(self.committed)) }
     }
 }
 
-/// A read, with the type of its answer erased.
+/// A read operation with its result type erased.
 pub(super) trait Read<S>: Send {
-    /// Replaces the answer by the one for `view`. Returns false if that view has none.
+    /// Evaluates the read on `view` and stores the result. Returns false if it yields none.
     fn look(&mut self, view: &View<'_, S>) -> bool;
 
     fn finish(self: Box<Self>, result: Result<(), ErrorCode>);
@@ -78,10 +78,10 @@ impl<S, T: Send, F: Fn(&View<'_, S>) -> Option<T> + Send> Read<S> for Question<F
 /// A read whose answer depends on records that are not committed yet.
 struct WaitingRead<S> {
     read: Box<dyn Read<S>>,
-    /// Its answer counts when everything below this offset is committed.
+    /// The result may be sent once everything below this offset is committed.
     end_offset: i64,
-    /// What was committed when it arrived, which a copy must have to answer it. `None` after a copy
-    /// had no answer.
+    /// The committed offset when the read arrived, which a committed copy must reach to serve it.
+    /// `None` after a copy yielded no result.
     least_offset: Option<i64>,
     deadline_ms: u64,
 }
@@ -92,7 +92,7 @@ pub(super) struct CommittedCopy<S> {
     end_offset: i64,
 }
 
-/// The reads of one shard.
+/// A shard's pending reads and its committed copy.
 pub(super) struct Reads<S> {
     partition: i32,
     new_shard: NewShard<S>,
@@ -103,9 +103,9 @@ pub(super) struct Reads<S> {
     /// Where the log ended when the shard was loaded.
     pub(super) loaded_offset: i64,
     copy: Option<CommittedCopy<S>>,
-    /// The task that has the copy while it is brought up to the high watermark.
+    /// The task that owns the committed copy while loading it up to the high watermark.
     loading: Option<JoinHandle<Result<CommittedCopy<S>, ErrorCode>>>,
-    /// When a read last met an overdue commit.
+    /// When a read last needed the committed copy, because a commit was stalled.
     needed_ms: u64,
     /// No load begins before this time.
     retry_ms: u64,
@@ -127,8 +127,8 @@ impl<S: Shard> Reads<S> {
         }
     }
 
-    /// Answers a read, or has it wait. If `latest` has uncommitted records, `wait` is the offset at
-    /// which they end, and the read's deadline.
+    /// Completes or queues a read. If `latest` has uncommitted records, `wait` holds their end
+    /// offset and the read's deadline.
     pub(super) fn begin(&mut self, mut read: Box<dyn Read<S>>, latest: &S, wait: Option<(i64, u64)>) {
         read.look(&View { committed: latest, latest, may_lack_acknowledged: false });
         match wait {
@@ -189,12 +189,12 @@ impl<S: Shard> Reads<S> {
         let (partition, loads, least_offset) = (self.partition, Arc::clone(&self.loads), self.committed_offset);
         let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy { shard: self.new_shard(), end_offset: 0 });
         self.loading = Some(tokio::spawn(Task::new(async move {
-            // Loads from a disk that hangs may keep all permits.
+            // Loads stuck on a hung disk may hold all semaphore permits.
             let permit = unless_stalled(is_any_stalled, loads.acquire_owned()).await;
             let loaded = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 copy.end_offset = log.load_committed(partition, copy.end_offset, &mut |entry| copy.shard.load(entry))?;
-                // A high watermark goes back only if the log is cut, and then another broker leads.
+                // The high watermark only decreases on truncation, which implies another leader.
                 if copy.end_offset < least_offset { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(copy) }
             });
             loaded.await.unwrap_or(Err(ErrorCode::UnknownServerError))

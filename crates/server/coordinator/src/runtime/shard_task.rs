@@ -25,7 +25,7 @@ use crate::timers::Now;
 /// can exceed it. It keeps batches below the default of `max.message.bytes`.
 const MAX_BATCH_BYTES: usize = 512 * 1024;
 
-/// How often a shard looks whether its partition has got a log.
+/// How often a shard checks whether its partition's missing log has become available.
 const LOG_PAUSE: Duration = Duration::from_millis(500);
 
 /// A response or a step that waits for a commit.
@@ -117,15 +117,14 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     pub(super) async fn load_and_run(mut self, loads: Arc<Semaphore>, state: Arc<AtomicU8>, jobs: mpsc::UnboundedReceiver<Job<S>>) {
         let partition = self.partition;
         let loaded = loop {
-            // A log that found no space is created later, and a damaged one is repaired. No metadata
-            // tells of either.
+            // Poll: no metadata signals that a log was repaired, or created after a full disk.
             while self.log.lacks_log(partition) {
                 if jobs.is_closed() {
                     return;
                 }
                 tokio::time::sleep(LOG_PAUSE).await;
             }
-            // Loads from a disk that hangs may keep all permits.
+            // Loads stuck on a hung disk may hold all semaphore permits.
             let permit = unless_stalled(is_any_stalled, Arc::clone(&loads).acquire_owned()).await;
             let log = Arc::clone(&self.log);
             let loading = tokio::task::spawn_blocking(move || {
@@ -175,8 +174,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     async fn serve(mut self, mut jobs: mpsc::UnboundedReceiver<Job<S>>) {
         let mut commit_wait: Option<CommitWait> = None;
         loop {
-            // Checked here and not only after the sleep, so that a busy queue does not delay
-            // deadlines.
+            // Poll timers on every iteration, so that a busy queue does not delay them.
             while let Some(effects) = self.shard.poll(self.now()) {
                 self.take(effects, None);
                 // The next deadline may depend on these records.
@@ -194,7 +192,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 result = wait(&mut commit_wait), if commit_wait.is_some() => {
                     commit_wait = None;
                     if let Err(error) = result {
-                        tracing::info!(partition = self.partition, %error, "the coordinator's partition is not led here any more");
+                        tracing::info!(partition = self.partition, %error, "this broker no longer leads the coordinator's partition");
                         return self.close();
                     }
                     self.front_committed().await;
@@ -215,7 +213,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         self.uncommitted.push_back(Uncommitted { end_offset, since_ms, pending, deadline_ms: self.commit_deadline(since_ms) });
     }
 
-    /// Serves the reads that wait. Returns when they need it again.
+    /// Serves pending reads. Returns when to poll them next.
     fn poll_reads(&mut self) -> Option<u64> {
         if self.reads.is_idle() {
             return None;
@@ -223,13 +221,12 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         self.reads.poll(&self.log, &self.shard, self.uncommitted.front().map(|it| it.since_ms), self.clock.monotonic_ms())
     }
 
-    /// Returns when something that begins to wait for a commit now must stop waiting.
     fn commit_deadline(&self, now_ms: u64) -> u64 {
         let timeout_ms = u64::try_from(self.commit_timeout.as_millis()).unwrap_or(u64::MAX);
         now_ms.saturating_add(timeout_ms)
     }
 
-    /// Returns a wait for the oldest batch that is not known to be committed.
+    /// Returns a future for the commit of the oldest uncommitted batch.
     fn commit_wait(&self) -> Option<CommitWait> {
         let end_offset = self.uncommitted.front()?.end_offset;
         let (log, partition, epoch) = (Arc::clone(&self.log), self.partition, self.since_epoch);
@@ -244,13 +241,12 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         self.flush().await;
     }
 
-    /// Returns when the next response or step stops waiting for a commit. Deadlines grow from the
-    /// front to the back.
+    /// Returns the earliest commit deadline. The queue is ordered by deadline.
     fn next_expiry(&self) -> Option<u64> {
         self.uncommitted.iter().find(|it| !it.pending.is_empty()).map(|it| it.deadline_ms)
     }
 
-    /// Fails what has waited too long for a commit.
+    /// Fails the operations whose commit timeout has expired.
     fn expire_waits(&mut self) {
         let now_ms = self.clock.monotonic_ms();
         while self.next_expiry().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
@@ -369,8 +365,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         }
     }
 
-    /// Appends the batches, applies their records to the state, and remembers what waits for their
-    /// commit.
+    /// Appends the batches, replays their records, and queues the operations that await the commit.
     async fn flush(&mut self) {
         while let Some(batch) = self.batches.pop_front() {
             if batch.is_empty() {
@@ -423,8 +418,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         }
     }
 
-    /// Passes the result of a commit to everything that waited for it. The next batch contains the
-    /// records that follow from it.
+    /// Completes the operations that awaited a commit, and queues their follow-up records.
     fn settle(&mut self, pending: Vec<Pending<S>>, result: Result<(), ErrorCode>) {
         for pending in pending {
             match pending {

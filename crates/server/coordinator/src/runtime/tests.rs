@@ -313,7 +313,7 @@ async fn a_shard_comes_back_from_its_log() {
 async fn a_leader_that_goes_on_in_a_new_epoch_keeps_its_shard() {
     let fixture = Fixture::loaded().await;
     let commit = fixture.commit_in_log(7).await;
-    // Nobody lets a load finish, so a shard that is loaded again would not answer.
+    // The test blocks all loads, so a reloaded shard would not respond.
     fixture.runtime.load(0, 6);
     fixture.log.commit_everything();
     assert_eq!(commit.await.expect("no panic"), Ok(()));

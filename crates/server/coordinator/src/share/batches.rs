@@ -19,7 +19,7 @@ pub mod delivery_state {
     pub const AVAILABLE: i8 = 0;
     pub const ACQUIRED: i8 = 1;
     pub const ACKNOWLEDGED: i8 = 2;
-    /// The record waits for its dead letter (KIP-1191).
+    /// The record is waiting to be written to the dead-letter queue (KIP-1191).
     pub const ARCHIVING: i8 = 3;
     pub const ARCHIVED: i8 = 4;
 
@@ -45,7 +45,7 @@ impl StateBatch {
     }
 }
 
-/// Every message with such batches has its own type for them.
+/// Implements conversions between [`StateBatch`] and each protocol message's own batch type.
 macro_rules! state_batch_of {
     ($($message:ident),*) => {$(
         impl From<&$message::StateBatch> for StateBatch {
@@ -66,7 +66,7 @@ macro_rules! state_batch_of {
 
 state_batch_of!(share_snapshot_value, share_update_value, read_share_group_state_response, write_share_group_state_request);
 
-/// A batch that covers the current position of [`combine`]. The greatest one counts.
+/// A batch that covers the current offset in [`combine`]. The highest-ranked one wins.
 struct Open(StateBatch);
 
 impl Ord for Open {

@@ -47,8 +47,7 @@ use super::java_hash;
 use super::runtime::{self, LogEntry, Shard};
 use super::timers::{Now, Timers};
 
-/// The start offset of a state that has none yet. The partition's leader chooses one by
-/// `share.auto.offset.reset`.
+/// An unset start offset. The partition leader chooses one by `share.auto.offset.reset`.
 pub const UNINITIALIZED_START_OFFSET: i64 = -1;
 /// The delivery complete count of a state without a start offset.
 pub const UNINITIALIZED_DELIVERY_COMPLETE_COUNT: i32 = -1;
@@ -95,12 +94,11 @@ pub struct ShareGroupOffset {
     pub state_batches: Vec<StateBatch>,
     /// Milliseconds since 1970.
     pub create_timestamp: i64,
-    /// Milliseconds since 1970. It is later than the creation if the state was only written again
-    /// because of its age.
+    /// Epoch milliseconds. Later than the creation time after a cold partition snapshot.
     pub write_timestamp: i64,
 }
 
-/// The data that a partition's leader writes.
+/// The share partition state that a leader sends in WriteShareGroupState.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteState {
     /// -1 skips the check.
@@ -113,7 +111,7 @@ pub struct WriteState {
     pub state_batches: Vec<StateBatch>,
 }
 
-/// The data that a partition's leader reads.
+/// The share partition state returned by ReadShareGroupState.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadState {
     pub state_epoch: i32,
@@ -177,7 +175,7 @@ struct State {
     leader_epoch: i32,
     /// The highest state epoch so far.
     state_epoch: i32,
-    /// The number of updates since the last snapshot that their number required.
+    /// The number of updates since the update count last triggered a snapshot.
     updates: i32,
 }
 
@@ -208,8 +206,7 @@ impl ShareShard {
         self.states.get(key).map(|state| &state.offset)
     }
 
-    /// Returns the offset below which the whole log is redundant, or `None` if there is no such
-    /// part.
+    /// Returns the offset below which the log can be deleted, if there is one.
     pub fn last_redundant_offset(&self) -> Option<i64> {
         self.offsets.last_redundant_offset()
     }
@@ -284,7 +281,7 @@ impl ShareShard {
             return Err(ErrorCode::FencedStateEpoch.into());
         }
         check_exists(topic_exists)?;
-        // Kafka's leaders send writes side by side, so an older one may arrive late.
+        // Kafka's leaders send writes concurrently, so an older one may arrive late.
         let stored = &current.offset;
         if write.start_offset == stored.start_offset {
             write.delivery_complete_count = write.delivery_complete_count.max(stored.delivery_complete_count);
@@ -294,8 +291,7 @@ impl ShareShard {
         Ok(record(self.state_record(now, key, current, write, false)))
     }
 
-    /// Returns the state to a leader with this epoch, which then fences earlier leaders. Other
-    /// readers pass -1.
+    /// Reads the state, and fences leaders with an older epoch. Non-leaders pass -1.
     pub fn read_state(
         &self,
         now: Now,
@@ -328,8 +324,7 @@ impl ShareShard {
         Ok((read, record(self.state_record(now, key, current, write, true))))
     }
 
-    /// Returns the epochs and offsets. A state that was never initialized has the values of an
-    /// uninitialized one.
+    /// Returns the epochs and offsets, or the uninitialized defaults for an unknown state.
     pub fn read_state_summary(&self, key: &SharePartitionKey, topic_exists: bool) -> Result<StateSummary, ShareStateError> {
         check_partition(key)?;
         check_exists(topic_exists)?;
@@ -399,7 +394,7 @@ impl ShareShard {
         )
     }
 
-    /// Writes old states again, so that the log before them can be deleted.
+    /// Snapshots idle share partitions again, so that the log before them can be deleted.
     fn snapshot_cold_partitions(&mut self, now: Now) -> Effects {
         let interval_ms = self.config.cold_partition_snapshot_interval_ms;
         self.timers.schedule(now, ColdSnapshots, interval_ms, ());

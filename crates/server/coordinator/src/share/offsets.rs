@@ -1,8 +1,7 @@
 //! Determines which part of a partition of `__share_group_state` is redundant. Source:
 //! `ShareCoordinatorOffsetsManager`.
 //!
-//! Each state is complete from its last snapshot on, so everything before the oldest of these
-//! snapshots is redundant.
+//! A state needs only its last snapshot onwards, so the log before the oldest one is redundant.
 
 use std::collections::{BTreeSet, HashMap};
 

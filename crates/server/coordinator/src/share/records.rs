@@ -38,8 +38,7 @@ impl ShareRecord {
         }
     }
 
-    /// Decodes a record of the log. Returns `None` for unknown types, which later versions of Kafka
-    /// may write.
+    /// Decodes a log record. Returns `None` for unknown types from newer Kafka versions.
     pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<ShareRecord>, DecodeError> {
         let mut key = Reader::new(key);
         Ok(match key.i16()? {

@@ -35,8 +35,7 @@ impl TransactionShard {
         Ok(((), self.step(transactional_id, metadata.with_partitions(partitions, client_version, now.wall_ms))))
     }
 
-    /// Returns for each of these partitions whether it belongs to the producer's transaction, as an
-    /// error code.
+    /// Checks that each partition is in the producer's transaction, with an error code each.
     pub fn verify_partitions(
         &self,
         transactional_id: &str,

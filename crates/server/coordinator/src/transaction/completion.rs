@@ -1,9 +1,7 @@
-//! Completes decided transactions: requests their markers, handles the reports, and retries after
-//! failures. Source: `TransactionMarkerChannelManager`,
-//! `TransactionMarkerRequestCompletionHandler`.
+//! Completes prepared transactions: sends their markers, handles the results, and retries failures.
+//! Source: `TransactionMarkerChannelManager`, `TransactionMarkerRequestCompletionHandler`.
 //!
-//! Invariant: a transaction is complete only when every one of its partitions has the marker or no
-//! longer exists.
+//! Invariant: a transaction completes only when all its existing partitions have the marker.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +30,7 @@ pub struct MarkersWritten {
     pub results: Vec<(TopicPartition, ErrorCode)>,
 }
 
-/// The consequence of a partition's result for the transaction.
+/// What to do after a partition has responded to a marker write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Done,
@@ -52,8 +50,7 @@ fn verdict(error: ErrorCode) -> Verdict {
 }
 
 impl TransactionShard {
-    /// Requests the markers of a decided transaction. Returns the record of its completion if no
-    /// partition needs one.
+    /// Sends a prepared transaction's markers. Returns its Complete record if none are needed.
     pub(super) fn send_markers(&mut self, now: Now, transactional_id: &str) -> Option<TransactionRecord> {
         let metadata = self.transactions.get(transactional_id).filter(|metadata| metadata.state.is_prepared())?;
         if metadata.partitions.is_empty() {
@@ -80,11 +77,10 @@ impl TransactionShard {
         }
     }
 
-    /// Requests the markers again that have not been reported, because a new coordinator epoch has
-    /// begun, and reports of earlier epochs are ignored.
+    /// Resends pending markers in a new coordinator epoch, as older results are ignored.
     pub(super) fn request_markers_again(&self) {
         for (id, waiting) in &self.awaiting_markers {
-            // If their timer is set, they are requested when it expires.
+            // If a retry is scheduled, it will resend the markers.
             if waiting.is_empty() || self.timers.is_set(&TimerKey::Resume(id.clone())) {
                 continue;
             }
@@ -110,7 +106,7 @@ impl TransactionShard {
                 }
                 Verdict::Again => tracing::debug!(transactional_id = id, %partition, %error, "a marker could not be written, will retry"),
                 Verdict::Abandon => {
-                    tracing::warn!(transactional_id = id, %partition, %error, "a marker was refused for good; sending no more");
+                    tracing::warn!(transactional_id = id, %partition, %error, "a transaction marker was rejected with a fatal error; not retrying");
                     self.awaiting_markers.remove(id);
                     return Effects::default();
                 }
@@ -133,13 +129,13 @@ impl TransactionShard {
         self.timers.schedule(now, TimerKey::Resume(transactional_id), RESUME_BACKOFF_MS, ());
     }
 
-    /// Continues a decided transaction that was interrupted.
+    /// Retries the completion of a prepared transaction.
     pub(super) fn resume(&mut self, now: Now, transactional_id: &str) -> Effects {
         let Some(metadata) = self.transactions.get(transactional_id).filter(|metadata| metadata.state.is_prepared()) else {
             return Effects::default();
         };
         match self.awaiting_markers.get(transactional_id) {
-            // The decision may not be committed, so it is written again.
+            // The Prepare record may not be committed, so write it again.
             None => self.step(transactional_id, metadata.clone()),
             Some(waiting) if waiting.is_empty() => self.complete(now, transactional_id),
             Some(waiting) => {

@@ -6,8 +6,7 @@
 pub struct TransactionCoordinatorConfig {
     /// `transaction.max.timeout.ms`: the longest timeout that a producer may request.
     pub max_timeout_ms: i32,
-    /// `transactional.id.expiration.ms`: how long a transactional id without an open transaction is
-    /// kept.
+    /// `transactional.id.expiration.ms`: how long an id without an open transaction is kept.
     pub transactional_id_expiration_ms: i64,
     /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`
     pub abort_timed_out_interval_ms: i64,

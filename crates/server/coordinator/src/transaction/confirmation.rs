@@ -1,20 +1,20 @@
-//! Refusals that a coordinator may give only if it still leads its partition.
+//! Confirms that the coordinator still leads its partition before it returns a fatal error.
 //!
-//! A coordinator that is cut off does not learn of its successor, and clients may still reach it.
-//! With transaction.version 2 the partitions' leaders begin a transaction, at the successor. The
-//! producer then sends its commit to the old coordinator, which has never heard of the transaction.
+//! A network-partitioned coordinator does not know that it was replaced, and clients may still
+//! reach it. With transaction.version 2, partition leaders begin a transaction at the new
+//! coordinator, while the producer may send its commit to the old one.
 //!
-//! Differs: Kafka answers INVALID_TXN_STATE from memory, which ends the producer. Here the
-//! coordinator first writes the id's state again. If that fails, the producer gets an error that
-//! makes it look for its coordinator.
+//! Differs: Kafka returns INVALID_TXN_STATE from memory, which is fatal for the producer. Here the
+//! coordinator first rewrites the id's state. If that fails, the producer gets an error that makes
+//! it rediscover its coordinator.
 
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::metadata::ProducerIdAndEpoch;
 use super::{Effects, TransactionShard};
 
-/// Returns a request's outcome. If it is a refusal that a successor might not give, it comes with a
-/// record that must be committed first.
+/// Returns a request's outcome. An error that a newer coordinator might not return comes with a
+/// record to commit first, as proof of leadership.
 pub fn confirmed<T>(
     shard: &TransactionShard,
     transactional_id: &str,
@@ -28,7 +28,7 @@ pub fn confirmed<T>(
     let metadata = shard.transaction(transactional_id).ok_or(error)?;
     let may_be_outdated = match error {
         ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerIdMapping => true,
-        // Epochs only grow, so a lower one is fenced at every successor too.
+        // Epochs only increase, so any newer coordinator would also fence a lower one.
         ErrorCode::ProducerFenced => producer.producer_epoch > metadata.producer_epoch,
         _ => false,
     };

@@ -23,7 +23,7 @@ use super::metadata::{EPOCH_BUMP_VERSION, NO_PRODUCER_ID, ProducerIdAndEpoch, Tr
 use super::{AfterCommit, Effects, IDS_PER_SWEEP, TimerKey, TransactionShard};
 use crate::timers::Now;
 
-/// A producer's decision.
+/// An EndTxn request: a producer commits or aborts its transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndTransaction {
     pub transactional_id: String,
@@ -34,8 +34,8 @@ pub struct EndTransaction {
 }
 
 impl TransactionShard {
-    /// Ends a transaction with the producer's decision. With transaction.version 2 it returns the
-    /// identity for the next transaction, otherwise none.
+    /// Commits or aborts a transaction. With transaction.version 2, returns the producer id and
+    /// epoch for the next one.
     pub fn end_transaction(&mut self, now: Now, request: &EndTransaction) -> Result<(ProducerIdAndEpoch, Effects), ErrorCode> {
         let metadata = self.find(&request.transactional_id)?;
         let (answer, next) = match request.client_version {
@@ -77,8 +77,7 @@ impl TransactionShard {
         let begins_now = match metadata.state {
             TransactionState::Ongoing => false,
             _ if is_complete && asks_again && was_decided_so => return Ok((metadata.producer(), None)),
-            // There is nothing to commit. Ending nothing counts as an abort, which a client may
-            // send if it does not know better.
+            // An empty transaction cannot be committed, but a client that is unsure may abort it.
             _ if request.commit || asks_again => return Err(wrong_state(metadata, request)),
             _ => true,
         };
@@ -87,8 +86,7 @@ impl TransactionShard {
         Ok((next.completed(now.wall_ms).producer(), Some(next)))
     }
 
-    /// Returns the producer id to use after this transaction if epochs are bumped and this one has
-    /// none left.
+    /// Returns the next producer id if epochs are bumped and this id's are exhausted.
     fn producer_id_after(&self, metadata: &TransactionMetadata) -> Result<i64, ErrorCode> {
         if metadata.is_epoch_exhausted() { self.environment.next_producer_id() } else { Ok(NO_PRODUCER_ID) }
     }
@@ -102,9 +100,8 @@ impl TransactionShard {
         Ok(metadata.prepared(false, version, self.producer_id_after(metadata)?, false, now.wall_ms))
     }
 
-    /// Notes which transactions are open, and since when. Their records contain the wall-clock
-    /// time, which may have been set. It is therefore read only once, and accepted only up to the
-    /// time since the last check.
+    /// Records when each open transaction began on the monotonic clock. The wall clock may jump, so
+    /// a record's start time is read once and its age capped at the time since the last check.
     pub(super) fn look_at_open(&mut self, now: Now) {
         let now_ms = i64::try_from(now.monotonic_ms).unwrap_or(i64::MAX);
         let most_ms = self.looked_at_ms.map_or(i64::MAX, |last_ms| now_ms - last_ms);
@@ -173,6 +170,6 @@ fn end_with_same_epoch(
 
 fn wrong_state(metadata: &TransactionMetadata, request: &EndTransaction) -> ErrorCode {
     let (transactional_id, state) = (&request.transactional_id, metadata.state.name());
-    tracing::warn!(transactional_id, state, commit = request.commit, "the end of a transaction does not fit its state");
+    tracing::warn!(transactional_id, state, commit = request.commit, "EndTxn is invalid in the transaction's current state");
     ErrorCode::InvalidTxnState
 }

@@ -8,16 +8,15 @@ use super::metadata::{NO_PRODUCER_EPOCH, ProducerIdAndEpoch, TransactionMetadata
 use super::{Effects, TransactionShard};
 use crate::timers::Now;
 
-/// A producer's request for an identity.
+/// A transactional producer's request for a producer id and epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitProducerId {
     pub transactional_id: String,
     pub timeout_ms: i32,
-    /// An external coordinator prepares and decides the transaction, which may take any time
-    /// (KIP-939).
+    /// An external coordinator decides the transaction, without a timeout (KIP-939).
     pub enable_two_phase_commit: bool,
     pub keep_prepared_transaction: bool,
-    /// The identity with which the producer wants to continue.
+    /// The producer's current id and epoch, if it is re-initializing (KIP-360).
     pub expected: Option<ProducerIdAndEpoch>,
 }
 
@@ -72,8 +71,7 @@ impl TransactionShard {
             let producer_id = self.environment.next_producer_id()?;
             metadata.with_new_producer_id(producer_id, timeout_ms, expected_epoch.is_some(), now.wall_ms)
         } else if metadata.is_epoch_exhausted() {
-            // Kafka fails here too: there is no epoch left, and the producer's epoch is not the
-            // last one.
+            // As in Kafka: the epochs are exhausted, and the producer's is not the last one.
             return Err(ErrorCode::UnknownServerError);
         } else {
             metadata.with_next_epoch(timeout_ms, expected_epoch, now.wall_ms).ok_or(ErrorCode::ProducerFenced)?
@@ -85,9 +83,9 @@ impl TransactionShard {
 /// Returns whether a producer with this identity may continue with the transactional id. Its epoch
 /// is checked later, when it is increased.
 fn may_go_on(metadata: &TransactionMetadata, expected: ProducerIdAndEpoch) -> bool {
-    // The transactional id was forgotten and is new again, so its producer may get a new identity.
+    // The transactional id expired and was recreated, so its producer may get a new id.
     metadata.producer_epoch == NO_PRODUCER_EPOCH
         || expected.producer_id == metadata.producer_id
-        // The producer repeats its request for the producer id that followed its own.
+        // A retry of the request that rotated the producer id after its epochs were exhausted.
         || (expected.producer_id == metadata.previous_producer_id && is_epoch_exhausted(expected.producer_epoch))
 }

@@ -104,7 +104,7 @@ impl ProducerIdAndEpoch {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionMetadata {
     pub producer_id: i64,
-    /// The producer id before the last step.
+    /// The producer id before the last state transition.
     pub previous_producer_id: i64,
     /// The producer id to use after this transaction, because the current one has no epochs left.
     pub next_producer_id: i64,
@@ -171,8 +171,7 @@ impl TransactionMetadata {
         let (producer_epoch, last_producer_epoch) = match expected_epoch {
             None => (bumped, NO_PRODUCER_EPOCH),
             Some(expected) if self.producer_epoch == NO_PRODUCER_EPOCH || expected == self.producer_epoch => (bumped, self.producer_epoch),
-            // The producer repeats its request. InitProducerId of another producer would have
-            // removed the last epoch.
+            // A retry: another producer's InitProducerId would have cleared the last epoch.
             Some(expected) if expected == self.last_producer_epoch => (self.producer_epoch, self.last_producer_epoch),
             Some(_) => return None,
         };
@@ -187,8 +186,7 @@ impl TransactionMetadata {
         })
     }
 
-    /// As [`TransactionMetadata::with_next_epoch`], if there is none left: a new producer id starts
-    /// with epoch 0.
+    /// Rotates to a new producer id with epoch 0, because the epochs are exhausted.
     pub fn with_new_producer_id(&self, producer_id: i64, timeout_ms: i32, keep_last_epoch: bool, now_ms: i64) -> TransactionMetadata {
         TransactionMetadata {
             producer_id,
@@ -214,9 +212,9 @@ impl TransactionMetadata {
         }
     }
 
-    /// Decides the transaction. `next_producer_id` is used afterwards if this producer id has no
-    /// epochs left. With transaction.version 2 a producer can also end when there is no transaction
-    /// (`begins_now`), and gets a new epoch.
+    /// Transitions to PrepareCommit or PrepareAbort. `next_producer_id` takes over if the epochs
+    /// are exhausted. With transaction.version 2, a producer may also end a transaction that has
+    /// not begun (`begins_now`), which bumps its epoch.
     pub fn prepared(&self, commit: bool, client_version: i16, next_producer_id: i64, begins_now: bool, now_ms: i64) -> TransactionMetadata {
         let state = if commit { TransactionState::PrepareCommit } else { TransactionState::PrepareAbort };
         let (producer_epoch, last_producer_epoch) = match client_version {
@@ -236,8 +234,7 @@ impl TransactionMetadata {
         }
     }
 
-    /// Aborts a transaction without a client's request, before transaction.version 2. A higher
-    /// epoch fences the producer.
+    /// Aborts the transaction and bumps the epoch to fence the producer (transaction.version < 2).
     pub fn fenced_and_prepared(&self, now_ms: i64) -> TransactionMetadata {
         let fenced = TransactionMetadata {
             producer_epoch: self.producer_epoch.saturating_add(1),

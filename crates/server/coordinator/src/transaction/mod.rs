@@ -55,10 +55,9 @@ use super::runtime::{self, LogEntry, Shard};
 use super::timers::{Now, Timers};
 use records::TransactionRecord;
 
-/// The broker's functions that a shard needs. None of them waits.
+/// The broker services that a transaction shard needs. None of them blocks.
 pub trait Environment: Send + Sync + 'static {
-    /// Returns a producer id that was never used. Fails with an error that clients retry if none is
-    /// available yet.
+    /// Returns an unused producer id, or a retriable error if none is available yet.
     fn next_producer_id(&self) -> Result<i64, ErrorCode>;
 
     /// Returns the finalized level of the feature transaction.version.
@@ -76,7 +75,7 @@ pub type Effects = runtime::Effects<TransactionRecord, AfterCommit, Infallible>;
 /// A step that waits until its records are committed, with the transactional ids that it concerns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AfterCommit {
-    /// The transactions are decided.
+    /// The transactions' Prepare records are committed, so their markers can be sent.
     SendMarkers(Vec<String>),
     /// The transaction is complete.
     Complete(String),
@@ -88,14 +87,13 @@ enum TimerKey {
     AbortTimedOut,
     /// The next check for unused transactional ids.
     RemoveExpired,
-    /// The next attempt to continue a decided transaction.
+    /// The next attempt to complete a prepared transaction.
     Resume(String),
 }
 
-/// The delay before a decided transaction is continued after a marker or a record could not be
-/// written, in ms.
+/// The backoff before retrying a prepared transaction's failed marker or record write.
 const RESUME_BACKOFF_MS: i64 = 100;
-/// The number of transactional ids that one check changes at most. It then runs again.
+/// The maximum number of transactional ids changed per sweep. A full sweep runs again.
 const IDS_PER_SWEEP: usize = 1000;
 
 /// The transactional ids of one partition of `__transaction_state`.
@@ -105,12 +103,12 @@ pub struct TransactionShard {
     /// The coordinator epoch for the markers.
     leader_epoch: i32,
     transactions: BTreeMap<String, TransactionMetadata>,
-    /// For each decided transaction with requested markers, the partitions that have not responded.
+    /// For each prepared transaction, the partitions that have not acknowledged their marker.
     awaiting_markers: BTreeMap<String, BTreeSet<TopicPartition>>,
     /// For each open transaction, when it began on the wall clock, which identifies it, and on the
     /// monotonic clock, in ms.
     open: BTreeMap<String, (i64, i64)>,
-    /// The monotonic time of their last check in ms.
+    /// When open transactions were last checked, in monotonic milliseconds.
     looked_at_ms: Option<i64>,
     timers: Timers<TimerKey, ()>,
 }
@@ -138,7 +136,7 @@ impl TransactionShard {
         self.transactions.iter().map(|(id, metadata)| (id.as_str(), metadata))
     }
 
-    /// Returns the effects of a step of one transactional id.
+    /// Returns the effects that write a transactional id's new state.
     fn step(&self, transactional_id: &str, metadata: TransactionMetadata) -> Effects {
         let after_commit = match metadata.state.is_prepared() {
             true => Some(AfterCommit::SendMarkers(vec![transactional_id.to_owned()])),
@@ -152,7 +150,6 @@ impl TransactionShard {
         TransactionRecord { transactional_id: transactional_id.to_owned(), metadata, value_version }
     }
 
-    /// Returns the data of a request's transactional id.
     fn find(&self, transactional_id: &str) -> Result<&TransactionMetadata, ErrorCode> {
         if transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
@@ -198,7 +195,7 @@ impl Shard for TransactionShard {
         }
     }
 
-    /// Continues the transactions that are already decided.
+    /// Resumes the completion of prepared transactions.
     fn on_loaded(&mut self, now: Now) -> Effects {
         self.look_at_open(now);
         self.timers.schedule(now, TimerKey::AbortTimedOut, self.config.abort_timed_out_interval_ms, ());

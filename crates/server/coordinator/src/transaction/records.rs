@@ -39,8 +39,7 @@ impl TransactionRecord {
         Ok((prefixed(TRANSACTION_LOG, &key, 0)?, value.transpose()?))
     }
 
-    /// Decodes a record of the log. Returns `None` for unknown types and versions, which a later
-    /// Kafka may have written.
+    /// Decodes a log record. Returns `None` for unknown types and versions from a newer Kafka.
     pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<TransactionRecord>, DecodeError> {
         let mut key = Reader::new(key);
         if key.i16()? != TRANSACTION_LOG {

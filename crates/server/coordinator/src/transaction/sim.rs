@@ -51,7 +51,7 @@ struct Aborted {
     marker_offset: usize,
 }
 
-/// The verification of a batch that will be written.
+/// A verification guard (KIP-890) for a batch that is about to be written.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Guard {
     number: u64,
@@ -59,7 +59,6 @@ struct Guard {
     epoch: i16,
 }
 
-/// One partition.
 #[derive(Clone, Debug, Default)]
 struct PartitionLog {
     entries: Vec<Entry>,
@@ -133,8 +132,7 @@ impl PartitionLog {
         self.producers.values().filter_map(|it| it.open_since).min().unwrap_or(self.entries.len())
     }
 
-    /// Returns for each transaction with data here whether its marker committed it, or `None` if it
-    /// has no marker.
+    /// Returns whether each transaction with data here committed; `None` without a marker.
     fn outcomes(&self) -> Vec<(u64, Option<bool>)> {
         let mut outcomes: Vec<(i64, u64, Option<bool>)> = Vec::new();
         for entry in &self.entries {
@@ -150,8 +148,7 @@ impl PartitionLog {
     }
 }
 
-/// A read_committed consumer of one partition. Like Kafka's, it uses the broker's list of aborted
-/// transactions.
+/// A read_committed consumer of one partition, which uses the aborted transaction list.
 #[derive(Clone, Debug, Default)]
 struct Reader {
     position: usize,
@@ -207,7 +204,6 @@ struct Producer {
     incarnation: u64,
     identity: Option<ProducerIdAndEpoch>,
     doing: Doing,
-    /// It waits for a response.
     is_waiting: bool,
 }
 
@@ -244,8 +240,7 @@ struct Sim {
     /// The current owner of each transactional id, and the producer that received each identity.
     owners: BTreeMap<String, u64>,
     given: BTreeMap<ProducerIdAndEpoch, u64>,
-    /// The results of transactions that producers were told, and the partitions that they were told
-    /// are written.
+    /// The transaction outcomes and partition writes that were acknowledged to producers.
     told: BTreeMap<u64, bool>,
     written: BTreeMap<u64, BTreeSet<TopicPartition>>,
     numbers: u64,
@@ -262,7 +257,7 @@ impl Sim {
         let level = [0, 1, 2, 2][random.below(4) as usize];
         let mut h = Harness::new(level);
         if random.one_in(2) {
-            // The epochs run out soon.
+            // Start close to epoch exhaustion.
             for n in 0..2 {
                 let metadata = TransactionMetadata {
                     producer_epoch: i16::MAX - 1 - random.below(6) as i16,
@@ -552,8 +547,7 @@ impl Sim {
                 let wanted: BTreeSet<_> = [write.partition.clone()].into();
                 let is_verified = if version == 2 {
                     match self.h.shard.add_partitions(self.h.now, &transactional_id, write.identity, &wanted, 2) {
-                        // While commits are held back, the response would come too late, and the
-                        // broker has given up.
+                        // While commits are delayed, the broker's request would time out.
                         Ok(((), effects)) => self.h.apply(effects) == Appended::Committed,
                         Err(_) => false,
                     }
@@ -570,8 +564,7 @@ impl Sim {
                 if log.append(write.identity, guard, write.transaction).is_err() {
                     return self.write_failed(&write);
                 }
-                // The invariant of fencing: no producer writes after its successor has received its
-                // identity.
+                // Fencing invariant: no producer writes after its successor is initialized.
                 let owner = self.owners.get(&transactional_id);
                 assert_eq!(owner, Some(&write.incarnation), "seed {}: a zombie has written {write:?}", self.seed);
                 if self.random.one_in(30) {
@@ -632,7 +625,7 @@ impl Sim {
             for (transaction, outcome) in log.outcomes() {
                 let Some(outcome) = outcome else { continue };
                 let known = *outcomes.entry(transaction).or_insert(outcome);
-                assert_eq!(known, outcome, "seed {}: transaction {transaction} is torn at {partition}", self.seed);
+                assert_eq!(known, outcome, "seed {}: transaction {transaction} has another outcome in {partition}", self.seed);
             }
         }
         outcomes
@@ -641,7 +634,7 @@ impl Sim {
     fn producers_are_told_the_truth(&self, outcomes: &BTreeMap<u64, bool>) {
         for (transaction, told) in &self.told {
             let outcome = outcomes.get(transaction).unwrap_or(told);
-            assert_eq!(told, outcome, "seed {}: transaction {transaction} is not what was told", self.seed);
+            assert_eq!(told, outcome, "seed {}: transaction {transaction} did not end as acknowledged", self.seed);
         }
     }
 
@@ -733,7 +726,7 @@ fn random_histories_hold_every_invariant() {
         committed += sim.told.values().filter(|commit| **commit).count();
         aborted += sim.told.values().filter(|commit| !**commit).count();
     });
-    // The histories are only meaningful if enough happens in them.
+    // Check that the random runs covered enough commits, aborts and reads.
     let least = committed.min(aborted).min(read);
     assert!(!is_usual || least > 100, "{committed} committed, {aborted} aborted, {read} read in between");
 }

@@ -8,7 +8,7 @@ use super::metadata::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use super::*;
 use crate::runtime::TransactionMarker;
 
-/// A broker that stores everything it receives.
+/// A fake broker that records the shard's calls.
 pub(super) struct TestEnvironment {
     next_producer_id: AtomicI64,
     pub(super) is_out_of_ids: AtomicBool,
@@ -141,8 +141,7 @@ impl Harness {
         }
     }
 
-    /// Ends the holding back of commits. With an error it is unknown whether the records are
-    /// committed.
+    /// Completes the delayed commits. With an error, their outcome is unknown.
     pub(super) fn release(&mut self, result: Result<(), ErrorCode>) {
         let held = self.held.take().unwrap_or_default();
         if result.is_ok() {
@@ -280,8 +279,7 @@ fn with_epoch_bumps_each_transaction_has_its_own_epoch() {
 
 #[test]
 fn the_end_of_nothing_follows_kafkas_table() {
-    // For each state, the result of ending a transaction with the previous epoch and with the
-    // current one.
+    // For each state, the result of EndTxn with the previous and with the current epoch.
     let fenced = Err(ErrorCode::ProducerFenced);
     let wrong = Err(ErrorCode::InvalidTxnState);
     let after = |h: &mut Harness, state: &str| {

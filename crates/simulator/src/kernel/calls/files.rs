@@ -1,5 +1,5 @@
-//! The calls about files. The real kernel makes them if the simulated disk's health allows it, and
-//! the disk notes what they change.
+//! File system calls. They are passed to the real kernel if the simulated disk's health allows, and
+//! the disk records their changes.
 
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ impl Call<'_> {
         self.disks.iter().position(|disk| path.starts_with(&disk.root))
     }
 
-    /// Returns what becomes of the call if the disk's health keeps it from being made.
+    /// Returns the call's outcome if a disk fault fails or blocks it.
     pub(super) fn obstacle(&self, disk: DiskId, changes: bool) -> Option<Result<Outcome>> {
         match self.disks[disk].health {
             Health::Hung => Some(Ok(Outcome::After(Wait::Disk(disk), u64::MAX, Next::Call))),
@@ -77,7 +77,7 @@ impl Call<'_> {
         REAL
     }
 
-    /// Makes a call that changes a name, and has `note` tell the disk if it succeeds.
+    /// Runs a call that changes a directory entry. On success, `note` records it on the disk.
     fn change_name(
         &mut self,
         operation: FileOperation,
@@ -196,12 +196,12 @@ impl Call<'_> {
         const INODE_AT: u64 = 32;
         const CREATED_AT: u64 = 80;
         const MODIFIED_AT: u64 = 112;
-        // The kernel keeps names in memory, so they can be looked up on a broken disk too.
+        // The kernel caches directory entries, so lookups work on a failed disk too.
         let Some(disk) = self.disk_of(&path) else { return REAL };
         if self.tracee.make_call()? != 0 {
             return REAL;
         }
-        // A power cut makes the real files anew, which a node would take for a copy of its disk.
+        // Hide the creation time: a power cut recreates the files, which looks like a cloned disk.
         self.tracee.write(self.arguments[4] + CREATED_AT, &[0; 16])?;
         if let Some(inode) = self.disks[disk].inode_of_real(u64::from_le_bytes(self.tracee.read(self.arguments[4] + INODE_AT)?)) {
             let modified_ns = self.disks[disk].modified_ns(inode).wrapping_add(WALL_LEAD_NS);

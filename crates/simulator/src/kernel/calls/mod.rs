@@ -1,4 +1,4 @@
-//! The system calls: which ones the kernel answers, and which ones it passes to the real kernel.
+//! Dispatches system calls: some are simulated, others are passed to the real kernel.
 //!
 //! Invariant: an unknown call ends the run with an error, so no program reaches the real network
 //! or clock unnoticed.
@@ -19,14 +19,14 @@ use super::process::{Descriptor, Next, Process, ProcessId, Wait};
 use super::tracee::{Registers, Tracee};
 use super::{End, Event, Kernel};
 
-/// Time also passes while threads work, or a program that never waits would stop it.
+/// The clock advances after this many system calls, so a busy program cannot freeze time.
 const CALLS_IN_A_STEP: u64 = 50;
 const STEP_NS: u64 = 100_000;
 
-/// What becomes of a thread that makes a call.
+/// Whether a thread continues or blocks after a system call.
 enum Outcome {
     Now(Next),
-    /// It waits until a deadline at the latest.
+    /// The thread blocks until it is woken or the deadline passes.
     After(Wait, u64, Next),
     Exit(i32),
 }
@@ -42,7 +42,7 @@ fn fails(error: i32) -> Result<Outcome> {
     Ok(Outcome::Now(Next::Return(-i64::from(error))))
 }
 
-/// A system call, and all that it can change.
+/// An intercepted system call, with the simulator state that it can change.
 struct Call<'a> {
     id: ProcessId,
     process: &'a mut Process,
@@ -178,7 +178,7 @@ impl Call<'_> {
         self.process.descriptors.get(&(number as i32)).cloned().unwrap_or(Descriptor::Other)
     }
 
-    /// Lets the real kernel open a descriptor, so that its limit holds, and notes what it stands for.
+    /// Opens a real descriptor, so that the open file limit applies, and registers it.
     fn opened(&mut self, descriptor: impl FnOnce(&Process, i32) -> Descriptor) -> Result<Outcome> {
         let number = self.tracee.make_call()? as i32;
         if number >= 0 {

@@ -1,5 +1,4 @@
-//! The calls about sockets. Each simulated socket has a real one that is never used, so that it
-//! takes a descriptor.
+//! Socket system calls. Each simulated socket has an unused real one, to occupy a descriptor.
 
 use std::net::SocketAddrV4;
 use std::os::unix::fs::FileExt;

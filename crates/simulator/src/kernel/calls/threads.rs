@@ -1,4 +1,4 @@
-//! The calls with which threads wait: for each other, for the time, and for events.
+//! Blocking system calls: futexes, sleeps and `epoll`.
 
 use anyhow::{Result, bail};
 use nix::libc;

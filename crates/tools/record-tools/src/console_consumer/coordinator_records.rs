@@ -1,5 +1,4 @@
-//! Selects and formats the coordinators' records for Kafka's formatters, each of which prints one
-//! kind.
+//! Formats internal-topic records for Kafka's coordinator formatters, one record type each.
 //!
 //! A formatter skips records of other types and of unknown types. Source:
 //! `CoordinatorRecordMessageFormatter` and its subclasses.

@@ -13,21 +13,21 @@ use super::unknown_fields::UnknownFields;
 use crate::schema_options::PARTS;
 use crate::to_print::{Shown, ToPrint};
 
-/// How many records that cannot be decoded are named. The others are only counted.
+/// The maximum number of undecodable records reported individually. The rest are only counted.
 const NAMED: u64 = 20;
 
-/// What happens to a record that does not name a schema, or cannot be decoded.
+/// How to handle records that have no schema id or cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tolerance {
-    /// Both are shown as bytes, and only the second is named.
+    /// Print such records as bytes, and warn only about undecodable ones.
     Mixed,
-    /// Both are shown as bytes and named.
+    /// Print such records as bytes, and warn about each.
     Named,
-    /// Both are errors, for a tool that skips such records.
+    /// Treat such records as errors, for a tool that skips them.
     Refused,
 }
 
-/// The decoders of keys and values, and the texts of the current record.
+/// The key and value decoders, and the decoded JSON of the current record.
 pub struct Decoding {
     decoders: [Option<Decoder>; 2],
     tolerance: Tolerance,
@@ -36,11 +36,11 @@ pub struct Decoding {
     /// Why the current record is shown as bytes.
     problem: Option<String>,
     failures: u64,
-    /// The fields of the current record that its texts lack.
+    /// The number of fields in the current record that its schemas do not define.
     unknown_fields: usize,
     unprinted: UnknownFields,
-    /// For the key and the value, whether the next unknown field becomes a notice. A viewer needs
-    /// that, because it never concludes.
+    /// For key and value, whether to report the next unknown field at once. Interactive viewers
+    /// need this, because they print no final summary.
     pub(crate) tells_of_unknown_fields: [bool; 2],
 }
 
@@ -66,7 +66,7 @@ impl Decoding {
         }
     }
 
-    /// Makes this record the current one. Returns false if [`Decoding::fetch`] has to come first.
+    /// Decodes a record. Returns false if [`Decoding::fetch`] must load its schemas first.
     pub fn decode(&mut self, record: &ToPrint<'_>) -> bool {
         self.problem = None;
         self.unknown_fields = 0;
@@ -86,7 +86,7 @@ impl Decoding {
                 Ok(Decoded::Miss) => return false,
                 Ok(Decoded::NoSchema) if self.tolerance == Tolerance::Mixed => {}
                 Ok(Decoded::NoSchema) => self.problem = Some(format!("its {part} has no schema id")),
-                // Every small long begins like the id 0, which registries do not hand out.
+                // A small serialized long looks like schema id 0, which registries never assign.
                 Err(error) if self.tolerance == Tolerance::Mixed && error.is_not_found() && bytes.starts_with(&[0; 5]) => {}
                 Err(error) => self.problem = Some(format!("its {part} cannot be decoded: {error}")),
             }
@@ -112,11 +112,11 @@ impl Decoding {
         Ok(())
     }
 
-    /// Returns an error if [`Decoding::fetch`] would fail for the registry's sake. A share consumer
-    /// calls it before it takes a record, because each record that it gives back loses a delivery.
+    /// Checks that the registry is usable. A share consumer calls this before acquiring records,
+    /// because releasing a record uses up a delivery attempt.
     pub(crate) async fn check_registry(&self, topic: &str) -> anyhow::Result<()> {
         let Some(registry) = self.decoders.iter().flatten().find_map(Decoder::needed_registry) else { return Ok(()) };
-        // No registry hands out this id, so one that works says that it lacks it.
+        // Id 0 is never assigned, so a working registry responds with "not found".
         let id = SchemaId::Id(0);
         match registry.schema(id, Some(&format!("{topic}-value"))).await {
             Err(error) if is_about_the_registry(&error, id) && !matches!(error, SerdesError::Registry { status: 403, .. }) => {
@@ -126,7 +126,7 @@ impl Decoding {
         }
     }
 
-    /// Prints what is new to say about records that were decoded, after `make_room`.
+    /// Prints the decoders' pending warnings, calling `make_room` first.
     pub(crate) fn tell(&self, session: &mut Session, mut make_room: impl FnMut()) {
         for Notice { text, is_hint } in self.notices() {
             if !(is_hint && (session.quiet() || session.compat())) {
@@ -136,12 +136,12 @@ impl Decoding {
         }
     }
 
-    /// Takes what is new to say about records that were decoded.
+    /// Drains the decoders' pending warnings.
     pub(crate) fn notices(&self) -> impl Iterator<Item = Notice> {
         self.decoders.iter().flatten().flat_map(|decoder| decoder.notices().take())
     }
 
-    /// Makes this record the current one, and waits for its schemas if necessary.
+    /// Decodes a record, fetching its schemas if necessary.
     pub async fn decode_waiting(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
         while !self.decode(record) {
             self.fetch(record).await?;
@@ -157,7 +157,7 @@ impl Decoding {
         Ok(filter.passes(&decoding.view(record)).unwrap_or(true))
     }
 
-    /// Returns the current record as it is to be printed, and names it if it cannot be decoded.
+    /// Returns the current record for printing, with a warning if it could not be decoded.
     pub(crate) fn current<'a>(&'a mut self, session: &mut Session, record: &ToPrint<'a>) -> Result<ToPrint<'a>, FormatError> {
         if let Some(problem) = self.problem.take() {
             if self.tolerance == Tolerance::Refused {
@@ -180,24 +180,23 @@ impl Decoding {
         self.unknown_fields
     }
 
-    /// Returns whether a value stays as it is, because it is as likely a plain long.
+    /// Returns whether a value is left undecoded because it may just be a serialized long.
     pub(crate) fn takes_for_long(&self, value: &[u8]) -> bool {
         self.decoders[1].as_ref().is_some_and(|decoder| decoder.takes_for_long(value))
     }
 
-    /// Returns why the current record is shown as bytes, if that is worth telling.
+    /// Returns why the current record is shown as bytes, if that is worth reporting.
     pub fn problem(&self) -> Option<&str> {
         self.problem.as_deref()
     }
 
-    /// Returns the current record with JSON in the place of what was decoded.
+    /// Returns the current record with its decoded parts replaced by JSON.
     pub fn view<'a>(&'a self, record: &ToPrint<'a>) -> ToPrint<'a> {
         let text = |at: usize| (self.shown[at] != Shown::Bytes).then_some(self.texts[at].as_slice());
         ToPrint { key: text(0).or(record.key), value: text(1).or(record.value), shown: &self.shown, ..*record }
     }
 
-    /// Prints how many records could not be decoded, unless all of them were named, and how many
-    /// fields were left out.
+    /// Prints the totals of undecodable records (unless each was reported) and of omitted fields.
     pub(crate) fn conclude(&self, session: &mut Session) {
         self.unprinted.notice("the output leaves out").into_iter().for_each(|notice| session.warn(notice));
         if self.failures > NAMED {
@@ -206,11 +205,11 @@ impl Decoding {
     }
 }
 
-/// Returns whether a look-up has failed for a reason that would also hit good records.
+/// Returns whether a schema lookup failed because of the registry rather than the record.
 fn is_about_the_registry(error: &SerdesError, id: SchemaId) -> bool {
     match error {
         SerdesError::Record(_) | SerdesError::Schema(_) => false,
-        // A registry has a code of its own for an unknown id, but an older one knows no GUIDs.
+        // An unknown id has its own error code, but old registries return a plain 404 for GUIDs.
         SerdesError::Registry { status: 404, error_code, .. } => *error_code == 404 && matches!(id, SchemaId::Id(_)),
         SerdesError::Registry { status: 400 | 422, .. } => false,
         _ => true,

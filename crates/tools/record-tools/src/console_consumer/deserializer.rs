@@ -72,7 +72,7 @@ impl Deserializer {
         }
     }
 
-    /// Returns whether it only shows the bytes in another way, whatever they mean.
+    /// Returns whether this only re-encodes the bytes, like hex, without interpreting them.
     pub(crate) fn is_encoding(self) -> bool {
         matches!(self, Deserializer::Hex | Deserializer::Base64)
     }
@@ -82,7 +82,7 @@ impl Deserializer {
         self.size() > 1 || self == Deserializer::Boolean
     }
 
-    /// Returns the bytes for which it prints this text.
+    /// Serializes `text`: the inverse of this deserializer.
     pub fn bytes_of(self, text: &str) -> Option<Vec<u8>> {
         let byte = |digits: &[u8]| match digits {
             [high, low] => u8::try_from(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?).ok(),

@@ -11,7 +11,6 @@ use super::deserializer::Deserializer;
 use super::formatter::FormatError;
 use crate::to_print::ToPrint;
 
-/// Returns the flags that [`Filter::read`] reads.
 pub(crate) fn args() -> [clap::Arg; 3] {
     [
         value("filter-key", "REGEX", "Print only records whose key matches").long_help(
@@ -25,12 +24,12 @@ pub(crate) fn args() -> [clap::Arg; 3] {
     ]
 }
 
-/// Returns the first flag that was given of those that can leave out records.
+/// Returns the first record-filtering flag that was given.
 pub(crate) fn given(options: &Options) -> Option<&'static str> {
     ["filter-key", "filter-value", "filter-header", "where", "select", "raw-output"].into_iter().find(|flag| options.has(flag))
 }
 
-/// An expression that must match somewhere in a text, or must not match it.
+/// A regular expression that must, or must not, match somewhere in a string.
 #[derive(Clone, Debug)]
 struct Condition {
     pattern: Pattern,
@@ -52,7 +51,7 @@ impl Condition {
         Ok(Condition { pattern: pattern(option, expression)?, is_negated })
     }
 
-    /// Returns whether the condition holds. No expression matches a missing text.
+    /// Returns whether the condition holds. No expression matches null.
     fn holds(&self, text: Option<&[u8]>) -> Result<bool, FormatError> {
         let is_match = text.map_or(Ok(false), |text| self.pattern.is_match_in(text));
         Ok(is_match.map_err(|error| FormatError::new(error.to_string()))? != self.is_negated)
@@ -96,8 +95,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Reads the conditions from the flags. The deserializers are the formatter's for keys, values
-    /// and headers.
+    /// Parses the filter flags. `deserializers` are those for keys, values and headers.
     pub(crate) fn read(options: &Options, deserializers: [Option<Deserializer>; 3]) -> Result<Filter, Usage> {
         let conditions =
             |option: &str| options.values(option).into_iter().map(|text| Condition::parse(option, text)).collect::<Result<_, _>>();
@@ -117,7 +115,6 @@ impl Filter {
         !self.keys.is_empty() || !self.values.is_empty()
     }
 
-    /// Returns whether the record should be printed.
     pub(crate) fn passes(&self, record: &ToPrint<'_>) -> Result<bool, FormatError> {
         Ok(all_hold(&self.keys, self.key_deserializer, record.key)?
             && all_hold(&self.values, self.value_deserializer, record.value)?

@@ -35,7 +35,6 @@ impl FormatError {
     }
 }
 
-/// The way in which records are printed.
 #[derive(Clone, Debug)]
 pub(crate) enum Formatter {
     Default(Columns),
@@ -134,7 +133,7 @@ impl Formatter {
         }
         let null_header = properties.get("null.literal").map_or(template::NULL_HEADER, String::as_str).as_bytes().to_vec();
         properties.entry("null.literal".to_owned()).or_default();
-        // The user chose the text of the template, so a terminal may obey the colours in it.
+        // The template comes from the user, so its colour codes may reach the terminal unescaped.
         let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(own_bytes(text)) } else { part }).collect();
         let mut columns = Columns::new(&properties, compat, warn)?;
         columns.null_header = null_header;
@@ -148,7 +147,7 @@ impl Formatter {
         Ok(Formatter::Verbose(Columns::new(&properties, false, warn)?))
     }
 
-    /// Returns whether a null value is printed exactly like an empty one.
+    /// Returns whether a tombstone is printed exactly like an empty value.
     pub(super) fn hides_deletions(&self) -> bool {
         let Formatter::Template(parts, columns) = self else { return false };
         let has = |field| parts.contains(&Part::Field(field));
@@ -165,7 +164,7 @@ impl Formatter {
         }
     }
 
-    /// Returns whether a program can get any bytes back from the output.
+    /// Returns whether the output is lossless for arbitrary bytes.
     pub(super) fn keeps_bytes(&self) -> bool {
         let Formatter::Template(parts, _) = self else { return matches!(self, Formatter::Json) };
         [Field::KeyLength, Field::ValueLength, Field::ValueLengthBytes].iter().any(|field| parts.contains(&Part::Field(*field)))
@@ -180,15 +179,14 @@ impl Formatter {
         }
     }
 
-    /// Lets the columns show keys, values and headers as people read them. A template says itself
-    /// how they look.
+    /// Enables human-readable keys, values and headers. Templates are not affected.
     pub(super) fn show_to_people(&mut self, has_color: bool) {
         if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) = self {
             columns.look = Some(Look::new(has_color));
         }
     }
 
-    /// Prepares for texts that stand in the place of values, which are deserialized already.
+    /// Prepares for `--select` results, which replace the values and need no deserializer.
     pub(super) fn show_selections(&mut self) {
         if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) | Formatter::Template(_, columns) =
             self
@@ -207,8 +205,7 @@ impl Formatter {
         }
     }
 
-    /// Appends the record's text. If this returns an error, a part of the text may already be in
-    /// `out`.
+    /// Appends the formatted record. After an error, `out` may hold a part of it.
     pub(crate) fn write(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         match self {
             Formatter::Default(columns) => columns.write(record, out),

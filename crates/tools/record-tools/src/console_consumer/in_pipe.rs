@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_wire::common::topic_partition::TopicPartition;
 
-/// How many written bytes a reader may not have used: a pipe holds 64 KiB, and its reader has a
-/// buffer too.
+/// The most output that the reader may not have consumed: a 64 KiB pipe plus its own buffer.
 const UNUSED: usize = 128 << 10;
 
 /// The first offset of each partition in some records.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// The last writes, each with its size.
+/// The offsets and sizes of the most recent writes to the pipe.
 #[derive(Default)]
 pub(super) struct InPipe {
     writes: VecDeque<(usize, Offsets)>,
@@ -32,7 +31,7 @@ impl InPipe {
         }
     }
 
-    /// Returns the offsets from which the reader may not have used the records.
+    /// Returns each partition's first offset that the pipe's reader may not have consumed.
     pub(super) fn offsets(self) -> Offsets {
         let mut first = Offsets::new();
         for (_, offsets) in self.writes.into_iter().rev() {

@@ -9,9 +9,8 @@ use super::deserializer::Deserializer;
 use crate::readable;
 use crate::to_print::{Shown, ToPrint};
 
-/// Returns the value of `--key` if the flag stands for `--key-deserializer`, of which it was an
-/// abbreviation first. It does if it names a deserializer. Kafka's tool takes no abbreviations,
-/// and `ottla consume` never had this one.
+/// Returns the value of `--key` if it names a deserializer, since `--key` used to abbreviate
+/// `--key-deserializer`. Does not apply in compatibility mode or to `ottla consume`.
 pub(super) fn as_abbreviation(options: &Options, compat: bool) -> Option<&str> {
     let (_, value) = *options.occurrences(&["key"]).last()?;
     let is_kafkas = Deserializer::parse(value, false).is_some_and(|deserializer| !deserializer.is_encoding());
@@ -19,12 +18,12 @@ pub(super) fn as_abbreviation(options: &Options, compat: bool) -> Option<&str> {
     (!options.has("key-deserializer") && !compat && !options.is_short() && is_class).then_some(value)
 }
 
-/// The key to look for, and what was seen of it.
+/// The key that `--key` searches for, and the state of the search.
 pub(crate) struct Key {
     text: String,
     /// The key as a producer without a schema has sent it.
     pub(super) bytes: Vec<u8>,
-    /// What a key with a schema must be: the text as a string, or as the JSON that it is.
+    /// The JSON values that a decoded key may equal: the argument as a string, or parsed as JSON.
     decoded: Vec<Value>,
     is_text: bool,
     /// Whether the key was found, or the user was told that it was not.
@@ -57,8 +56,7 @@ impl Key {
         is_match
     }
 
-    /// Says once that the key was not found, and what to try. `hashed` names the partitions that were
-    /// read if the key has chosen them.
+    /// Returns the one-time "key not found" hint. `hashed` names the partitions chosen by key hash.
     pub(super) fn not_found(&mut self, hashed: Option<&str>, began_at_end: bool) -> Option<String> {
         if std::mem::replace(&mut self.is_settled, true) {
             return None;

@@ -17,7 +17,7 @@ use super::progress::record_count;
 use crate::to_print::ToPrint;
 
 const DEFAULT_LIMIT_MB: usize = 1024;
-/// The memory that a record and a header take besides their bytes, including spare room in the map.
+/// The memory overhead per record and per header, including the map's spare capacity.
 const RECORD_OVERHEAD: usize = 350;
 const HEADER_OVERHEAD: usize = 80;
 

@@ -7,7 +7,7 @@ use crate::readable::{self, Kind, Layout};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Look {
-    /// The codes that begin each kind of text. There are none without colours.
+    /// The ANSI escape code for each kind of text. Empty if colours are off.
     codes: Vec<(Kind, Vec<u8>)>,
     reset: Vec<u8>,
 }

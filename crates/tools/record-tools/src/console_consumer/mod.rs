@@ -68,7 +68,7 @@ pub const TOOL: Tool = Tool {
 
 /// The time limit for committing offsets and leaving the group.
 pub(crate) const CLOSING: Duration = Duration::from_secs(30);
-/// The same limit after the user has pressed Ctrl-C.
+/// The close timeout after the user has pressed Ctrl-C.
 pub(crate) const CLOSING_SOON: Duration = Duration::from_millis(1500);
 
 /// Runs the tool. With `confluents`, the default formatter is Confluent's for that format.
@@ -81,7 +81,7 @@ pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<S
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(end_if_stuck(session.program().to_owned(), consume(session, &request, decoding, search)));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
@@ -93,7 +93,7 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
         let printer = Printer::new(session, request, &stop, decoding, search);
         return Box::pin(remote::consume(session, request, bucket, &stop, printer)).await;
     }
-    // A call that is meant to end by itself must not wait for a broker without end.
+    // A bounded read must not wait for a broker indefinitely.
     let patience = request.timeout.or(request.ends_now().then(|| connect::call_limit(&request.config)));
     let connected = tokio::select! {
         consumer = connect::reach_within::<Consumer>(session, &request.config, patience) => consumer,
@@ -120,7 +120,7 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
         };
         match created {
             Ok(false) => {}
-            // The topic was created after the call, so all its records are new.
+            // The topic was created after the tool started, so all its records are new.
             Ok(true) if request.by_group => consumer = from_the_first_record(session, request).await?,
             Ok(true) if matches!(start, Start::Configured | Start::Latest) => start = Start::Earliest,
             Ok(true) => {}
@@ -164,7 +164,7 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
     conclude(session, request.systest_events, count, end)
 }
 
-/// Waits for the writer. Returns the reason for the end, which a failed write changes.
+/// Waits for the writer. Returns why reading ended, or the write error if there was one.
 async fn close_output(session: &mut Session, writer: Writer, stop: &Stop, mut end: End) -> End {
     tokio::select! {
         (out, result) = writer.finish() => {
@@ -180,8 +180,7 @@ async fn close_output(session: &mut Session, writer: Writer, stop: &Stop, mut en
     end
 }
 
-/// Returns a member of the group that starts with a topic's first record, unless the user has set
-/// `auto.offset.reset`.
+/// Returns a group consumer that starts at the earliest offset, unless `auto.offset.reset` is set.
 async fn from_the_first_record(session: &Session, request: &Request) -> anyhow::Result<Consumer> {
     let config = request.config.clone().or_default("auto.offset.reset", "earliest").map_err(ConnectError::from)?;
     connect::reach::<Consumer>(session, &config).await.map_err(connect::unwrapped)
@@ -193,7 +192,7 @@ pub(crate) fn creates_topic(session: &Session, config: &ClientConfig) -> bool {
     session.compat() && config.profile().is_none() && config.boolean("allow.auto.create.topics")
 }
 
-/// Ends a call that has reached no broker. Kafka's tool fails only if it cannot create its client.
+/// Exits after no broker was reachable. Kafka's tool fails only if it cannot create its client.
 pub(crate) fn unreached(session: &mut Session, systest_events: bool, error: anyhow::Error) -> anyhow::Result<Exit> {
     if !session.compat() || connect::is_unresolvable(&error) {
         return Err(error);
@@ -205,7 +204,7 @@ pub(crate) fn unreached(session: &mut Session, systest_events: bool, error: anyh
 pub(crate) fn conclude(session: &mut Session, systest_events: bool, count: u64, end: End) -> anyhow::Result<Exit> {
     let compat = session.compat();
     if compat && matches!(end, End::Idle) {
-        // Scripts tell by this exception that --timeout-ms has ended Kafka's tool.
+        // Scripts detect the expiry of --timeout-ms by this exception in the output.
         session
             .report(&Failure::new("Error processing message, terminating consumer process").with_code(ErrorCode::RequestTimedOut).into());
     }

@@ -126,7 +126,7 @@ pub(super) enum Start {
     Earliest,
     Latest,
     Offset(i64),
-    /// At this offset, or at the first one that is left after it.
+    /// At this offset or, if it was deleted, at the first remaining one.
     AtLeast(i64),
     /// This number of records before the end.
     Tail(i64),
@@ -136,7 +136,7 @@ pub(super) enum Start {
 
 pub(super) struct Request {
     pub(super) source: Source,
-    /// The bucket that is read in the place of brokers.
+    /// The tiered storage bucket to read instead of brokers.
     pub(super) remote: Option<Remote>,
     pub(super) topic_id: Option<Uuid>,
     pub(super) partitions: Choice,
@@ -153,9 +153,9 @@ pub(super) struct Request {
     pub(super) latest_before: Option<i64>,
     /// Whether to explain the output on standard error. Scripts for Kafka's tool do not expect that.
     pub(super) wants_notices: bool,
-    /// Whether records may be left out for their content.
+    /// Whether records are filtered by their content.
     pub(super) is_search: bool,
-    /// Whether a user would see undecoded values without having asked for that.
+    /// Whether to print a hint when an undecoded value seems to have a schema.
     pub(super) hints_at_schemas: bool,
     pub(super) max_messages: Option<u64>,
     /// The longest time to wait for a record.
@@ -260,7 +260,7 @@ impl Request {
         let skip_errors = options.has("skip-message-on-error");
         let (mut formatter, decoding) = read_printing(session, options, confluents, skip_errors, &mut search)?;
         let filter = Filter::read(options, formatter.deserializers())?;
-        // The filter has taken the value's deserializer, which a selection does not need.
+        // The filter already has the value deserializer, and `--select` output needs none.
         if search.selects() {
             formatter.show_selections();
         }
@@ -355,7 +355,7 @@ fn config(
         None => BTreeMap::new(),
     };
     if options.is_short() {
-        // The file is often an application's, whose offsets a look at a topic must not move.
+        // The file often belongs to an application, whose committed offsets must not change.
         from_file.remove("group.id");
     }
     let mut properties = pairs(&options.values(property_option));
@@ -411,7 +411,7 @@ fn config(
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
     if options.has("latest") {
-        // An aborted record is nobody's current value, and retention must not skip to the end.
+        // `--latest` must ignore aborted records, and must not skip to the end after retention.
         for (key, value) in [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")] {
             config = config.or_default(key, value).map_err(ConnectError::from)?;
         }
@@ -420,7 +420,7 @@ fn config(
     Ok((config, group.is_some()))
 }
 
-/// A bucket has no groups, and the tool does not wait for uploads, so the default is the first record.
+/// Returns the start for `--remote`, by default the earliest offset: it awaits no new records.
 fn start_in_bucket(options: &Options, config: &ClientConfig, by_group: bool, start: Start) -> Result<Start, Usage> {
     match start {
         _ if by_group => Err(Usage::new("a group needs a broker; with --remote, remove group.id")),

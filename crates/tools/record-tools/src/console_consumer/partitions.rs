@@ -19,7 +19,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 /// How long requests to the other leaders wait for one leader that does not answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The partitions of a source.
+/// The partitions to read, as found in the metadata.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Found {
     pub(super) all: BTreeSet<TopicPartition>,
@@ -31,7 +31,7 @@ pub(super) struct Found {
     pub(super) has_others: bool,
 }
 
-/// What to read.
+/// The topics to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     /// At least one name.
@@ -40,12 +40,11 @@ pub(super) enum Source {
     Include(String),
 }
 
-/// Which partitions of each topic to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
     All,
     Listed(Vec<RangeInclusive<i32>>),
-    /// The one in which Java's producer puts this key.
+    /// The partition that the Java producer's partitioner chooses for this key.
     OfKey(Vec<u8>),
 }
 
@@ -58,7 +57,7 @@ impl Choice {
         }
     }
 
-    /// Returns a listed partition that a topic with so many does not have.
+    /// Returns a requested partition that does not exist in a topic with `count` partitions.
     fn beyond(&self, count: usize) -> Option<i32> {
         let Choice::Listed(listed) = self else { return None };
         listed.iter().map(|range| *range.end()).find(|last| usize::try_from(*last).ok().is_none_or(|last| last >= count))
@@ -100,7 +99,7 @@ impl Finder {
         Ok(Finder { topics, pattern, choice, exclude_internal, auto_create: AutoCreate::Never })
     }
 
-    /// Says whether the search may create a missing topic, if the broker allows that.
+    /// Sets whether metadata requests may auto-create a missing topic.
     pub(super) fn creating(self, creates: bool) -> Finder {
         Finder { auto_create: if creates { AutoCreate::Allowed } else { AutoCreate::Never }, ..self }
     }
@@ -127,8 +126,7 @@ impl Finder {
                     ErrorCode::UnknownTopicOrPartition => return Ok(None),
                     // The topic is being created.
                     ErrorCode::LeaderNotAvailable if topic.partitions.is_empty() => return Ok(None),
-                    // The partitions are known. The consumer looks for their leaders when it reads
-                    // them.
+                    // The partitions are known, and the consumer finds their leaders later.
                     ErrorCode::LeaderNotAvailable => {}
                     _ => ApiError::check(topic.error_code, None)?,
                 },
@@ -176,8 +174,7 @@ pub(super) struct Offsets {
     pub(super) unknown: BTreeSet<TopicPartition>,
 }
 
-/// Asks all leaders for the offsets of a place. A leader that is missing or does not answer does
-/// not delay the others.
+/// Sends ListOffsets to all leaders. A missing or slow leader does not delay the others.
 pub(super) async fn offsets<'a>(
     consumer: &Consumer,
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
@@ -204,9 +201,9 @@ pub(super) async fn ends(consumer: &Consumer, partitions: &BTreeSet<TopicPartiti
     Ok(ends)
 }
 
-/// Returns for each of these ends an offset up to it, before which all records are older than `to`.
-/// Older ones may follow too, because a broker also counts aborted records, and the marker of a
-/// transaction, which has the time of its commit.
+/// Returns for each partition an offset, at most its end, below which all records are older than
+/// `to`. Older records may also follow, because the broker's lookup includes aborted records and
+/// transaction markers, which carry the commit time.
 pub(super) async fn known_older(
     consumer: &Consumer,
     ends: &BTreeMap<TopicPartition, i64>,

@@ -21,7 +21,7 @@ use crate::to_print::{Shown, ToPrint};
 
 /// The size at which the buffer is passed to the writer, even if more records are available.
 const BUFFER: usize = 256 << 10;
-/// How long a search keeps the records that it has found, so that it need not write each alone.
+/// How long a search buffers its matches, to batch the writes.
 const HELD: Duration = Duration::from_millis(100);
 
 pub(super) struct Printer<'a> {
@@ -38,7 +38,7 @@ pub(super) struct Printer<'a> {
     first_offset: i64,
     /// Formatted records that the writer does not have yet.
     pub(super) buffer: Vec<u8>,
-    /// Whether the user knows that the template prints a deletion like an empty value.
+    /// Whether the user was warned that the template prints tombstones like empty values.
     knows_of_deletions: bool,
     /// Whether to say how to decode the next value that seems to have a schema.
     hints_at_schemas: bool,
@@ -189,7 +189,7 @@ impl<'a> Printer<'a> {
         writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok()
     }
 
-    /// Removes the progress line, and returns the true reason for the end.
+    /// Removes the progress line, and returns the actual reason why reading ended.
     pub(super) fn ended(&mut self, end: End) -> End {
         self.progress.hide();
         match (end, self.stop.now()) {
@@ -200,8 +200,7 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// Formats a record if it passes the filter, and returns whether it does. If texts were selected, it
-/// is formatted once with each as its value.
+/// Formats a record that passes the filter, once per `--select` result. Returns whether it passed.
 #[inline]
 fn write_if_wanted(request: &Request, record: &ToPrint<'_>, selected: &[Vec<u8>], out: &mut Vec<u8>) -> Result<bool, FormatError> {
     if !request.filter.passes(record)? {

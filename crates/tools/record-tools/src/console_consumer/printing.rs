@@ -36,15 +36,13 @@ pub(crate) fn either<'a>(session: &mut Session, options: &Options, old: &'a str,
     Ok(old)
 }
 
-/// Parses `name=value` pairs. The last pair wins if a name is repeated, and a missing value is
-/// empty.
+/// Parses `name=value` pairs. The last duplicate wins, and a missing value is empty.
 pub(crate) fn pairs(texts: &[&str]) -> BTreeMap<String, String> {
     texts.iter().map(|text| text.split_once('=').unwrap_or((text, ""))).map(|(key, value)| (key.to_owned(), value.to_owned())).collect_map()
 }
 
-/// Returns the formatter that the options select, and what decodes the records for it.
-/// `confluents` is the format of the default formatter, if that is one of Confluent's. The search
-/// gets its deserializers and its decoding here.
+/// Returns the formatter and decoder that the options select, and configures the search to match.
+/// `confluents` is the schema type if the default formatter is Confluent's.
 pub(crate) fn read_printing(
     session: &mut Session,
     options: &Options,
@@ -81,7 +79,7 @@ pub(crate) fn read_printing(
     let mut formatter = read_formatter(session, options, class, properties, compat)?;
     let [prints_key, prints_value] = formatter.printed();
     if search.selects() && !prints_value {
-        return Err(Usage::new("--select replaces the value, which is not printed here").into());
+        return Err(Usage::new("--select replaces the value, but values are not printed with these options").into());
     }
     let decodings = settings.decodings(session, options, &mut formatter, [prints_key, prints_value && !search.selects()], searched)?;
     let mut decoding = decodings.printed;

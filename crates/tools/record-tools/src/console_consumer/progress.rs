@@ -10,7 +10,7 @@ use ottla_cli::session::Session;
 use ottla_cli::terminal;
 use tokio::time::Instant;
 
-/// The shortest time between two updates, because more frequent ones only cost time.
+/// The minimum interval between redraws of the progress line.
 const EVERY: Duration = Duration::from_millis(100);
 /// The progress line appears only after this time. Before that, the program that reads the records
 /// may print something, which would scroll an old copy of the line up.
@@ -27,7 +27,7 @@ pub(crate) struct Progress {
     is_wanted: bool,
     is_search: bool,
     shares_terminal: bool,
-    /// Whether the last record on the terminal has left the cursor within its line.
+    /// Whether the last record printed to the terminal did not end with a newline.
     is_within_line: bool,
     /// The line, while it is visible.
     bar: Option<ProgressBar>,
@@ -109,7 +109,7 @@ impl Progress {
         let template = if self.scanned < self.expected { "{spinner} {wide_bar} {percent}% {msg}" } else { "{spinner} {wide_msg}" };
         let Ok(style) = ProgressStyle::with_template(template) else { return };
         let bar = self.bar.get_or_insert_with(|| ProgressBar::with_draw_target(Some(self.expected), ProgressDrawTarget::stderr()));
-        // This handle is the same line. Unlike the setters, its methods do not draw half of an update.
+        // The clone shares the bar's state. Unlike the setters, `with_*` draws no partial update.
         bar.clone().with_style(style).with_position(self.scanned).with_message(message).set_length(self.expected);
         bar.tick();
     }

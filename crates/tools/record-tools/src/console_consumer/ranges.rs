@@ -25,7 +25,6 @@ fn partition_range(text: &str) -> Result<RangeInclusive<i32>, Usage> {
     }
 }
 
-/// A range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OffsetRange {
     pub(super) start: Option<i64>,

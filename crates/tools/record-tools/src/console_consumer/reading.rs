@@ -37,7 +37,6 @@ use super::waiting::IdleMember;
 use super::writer::Writer;
 use crate::to_print::{AS_BYTES, ToPrint};
 
-/// Why reading ended.
 pub(crate) enum End {
     /// All requested records were formatted.
     Done,
@@ -65,7 +64,7 @@ impl From<ConsumerError> for End {
     }
 }
 
-/// The result of visiting the records of one poll.
+/// The result of processing the borrowed records of one poll.
 #[derive(Default)]
 struct Lent {
     /// Partitions that were read up to their end.
@@ -78,7 +77,7 @@ struct Lent {
 /// The state of reading, from the first poll to the end.
 pub(super) struct Reading<'a> {
     request: &'a Request,
-    /// The start from the request, unless the topic was created after the call.
+    /// The requested start position, unless the topic was created after the tool started.
     start: Start,
     compat: bool,
     consumer: &'a Consumer,
@@ -87,7 +86,7 @@ pub(super) struct Reading<'a> {
     pub(super) printer: Printer<'a>,
     latest: Option<Latest>,
     notices: notices::Notices,
-    /// Whether the user was told before the end why a search may have found nothing.
+    /// Whether the hints for an empty search result were already printed.
     has_explained: bool,
     /// In a group, the offset of the first record of each partition that may not have been written.
     unwritten: BTreeMap<TopicPartition, i64>,
@@ -171,7 +170,7 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Tells the user what a search has left out since the last call, and why it may be wrong.
+    /// Reports the records that the search has skipped since the last call, and likely mistakes.
     fn explain_search(&mut self, session: &mut Session, is_complete: bool) {
         self.printer.progress.hide();
         self.printer.search.conclude(session);
@@ -187,7 +186,7 @@ impl<'a> Reading<'a> {
         !self.request.by_group && matches!(self.start, Start::Configured | Start::Latest)
     }
 
-    /// Returns whether a user watches a search of old records that has found nothing, and goes on.
+    /// Returns whether an interactive search of old records is still running without any match.
     fn owes_explanation(&self) -> bool {
         let is_watched = self.request.is_search && self.printer.progress.is_wanted() && !self.request.by_group && self.latest.is_none();
         is_watched && !self.has_explained && self.printer.count == 0 && self.ends.is_none() && !self.began_at_end()
@@ -245,8 +244,7 @@ impl<'a> Reading<'a> {
             self.take(session, &records).await?;
             return Ok(!records.is_empty());
         }
-        // Without a group the consumer never has to return to a record, so the records are borrowed
-        // instead of copied.
+        // Without a group there is no need to seek back, so records are borrowed, not copied.
         let (count_before, bytes_before) = (self.printer.count, self.printer.buffer.len());
         let mut lent = Lent::default();
         let visiting = async {
@@ -340,8 +338,7 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Sets the positions from which the group will continue. Returns how many records were
-    /// printed.
+    /// Sets the positions at which the group resumes. Returns the number of printed records.
     pub(super) fn finish(mut self, session: &mut Session, printed: bool, end: &End) -> u64 {
         if let Some(decoding) = &self.printer.decoding {
             decoding.conclude(session);
@@ -375,7 +372,7 @@ fn not_read(partitions: &BTreeSet<TopicPartition>) -> anyhow::Error {
     Failure::new(format!("{} {was} not read: {it} no leader", partitions::named(partitions))).advise("is a broker down?").into()
 }
 
-/// Adds to an error which record cannot be printed.
+/// Adds the record's position to a formatting error.
 pub(crate) fn explained(record: &ToPrint<'_>, error: FormatError) -> anyhow::Error {
     let place = format!("the record at offset {} of {}-{} cannot be printed", record.offset, record.topic, record.partition);
     let cause = Failure::new(format!("{place}: {error}")).thrown_as("org.apache.kafka.common.errors.SerializationException".to_owned());

@@ -1,6 +1,6 @@
 //! `--remote` reads the records in the bucket of tiered storage, without a broker.
 //!
-//! Invariant: each range of offsets that is left out is named on standard error. A hole also makes
+//! Invariant: every skipped offset range is reported on standard error. Missing segments also make
 //! the tool fail, after it has printed the other records.
 
 mod cursor;
@@ -192,8 +192,7 @@ impl<'a> Partition<'a> {
         Ok(wanted)
     }
 
-    /// Merges this partition's last `count` records into `newest`. Returns the offsets that it has
-    /// covered.
+    /// Merges this partition's last `count` records into `newest`. Returns the range covered.
     async fn keep_last(
         &self,
         printer: &mut Printer<'_>,

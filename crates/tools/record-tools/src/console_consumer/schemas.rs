@@ -1,7 +1,7 @@
 //! Decides from flags and properties whether the console consumers decode, and with what.
 //!
-//! A file of properties or a profile may name a registry for other programs' sake. Such a registry
-//! never changes an export that is meant to keep the bytes, and never counts in the compatible mode.
+//! A properties file or profile may configure a registry for other programs. That never affects
+//! byte-exact exports, and is ignored in compatibility mode.
 
 use ottla_cli::args::{Options, value};
 use ottla_cli::exit::{Usage, one_line};
@@ -21,7 +21,6 @@ const DESERIALIZERS: [&str; 3] = [
     "io.confluent.kafka.serializers.json.KafkaJsonSchemaDeserializer",
 ];
 
-/// Returns the flags that this file reads.
 pub(crate) fn args() -> Vec<clap::Arg> {
     let decode =
         value("decode", "WHEN", "When to decode records with a schema as JSON").value_parser(["auto", "always", "never"]).long_help(
@@ -32,10 +31,10 @@ pub(crate) fn args() -> Vec<clap::Arg> {
     schema_registry::args().into_iter().chain([decode]).chain(schema_options::file_args()).collect()
 }
 
-/// What decodes records for each purpose. `None` means that records stay as they are.
+/// The decoders for printing and for searching. `None` leaves records undecoded.
 pub(super) struct Decodings {
     pub(super) printed: Option<Box<Decoding>>,
-    /// Gives the JSON that a query should see, in which every number is a number.
+    /// Decodes to the JSON that queries see, in which all numeric types are JSON numbers.
     pub(super) searched: Option<Box<Decoding>>,
 }
 
@@ -48,12 +47,12 @@ pub(super) struct Settings {
     has_deserializer: bool,
     registry: Properties,
     codec: CodecOptions,
-    /// What stands before the id of a schema, if ids are printed.
+    /// The separator before a schema id, if ids are printed.
     id_separator: Option<String>,
 }
 
 impl Settings {
-    /// Removes these properties from the others. `confluents` is the format of Confluent's formatter.
+    /// Extracts the schema properties. `confluents` is the schema type of Confluent's formatter.
     pub(super) fn take(properties: &mut Properties, confluents: Option<SchemaType>, compat: bool) -> Result<Settings, Usage> {
         let mut settings = Settings { is_confluents: confluents.is_some(), ..Settings::default() };
         settings.codec.plain_json = confluents.is_none();
@@ -96,7 +95,7 @@ impl Settings {
         let is_off = options.last("decode") == Some("never") || matches!(formatter, Formatter::Coordinator(..));
         let deserializers = formatter.deserializers();
         let codecs = [self.codec.clone(), CodecOptions { bare_values: true, ..self.codec.clone() }];
-        // For printing and for searching, those of the key and of the value.
+        // Indexed by purpose (printing, searching), then by part (key, value).
         let mut decoders: [[Option<Decoder>; 2]; 2] = Default::default();
         let mut wants_registry = [[false; 2]; 2];
         for (at, part) in PARTS.into_iter().enumerate() {
@@ -127,7 +126,7 @@ impl Settings {
         }
         let found = match (wants_registry.as_flattened().contains(&true), decoders.as_flattened().iter().any(Option::is_some)) {
             (true, _) => self.find_registry(session, options)?,
-            // A file needs no registry, and its decoder says that it has none.
+            // A schema file needs no registry, and its decoder reports a missing one itself.
             (false, true) => self.find_registry(session, options).unwrap_or(None),
             (false, false) => None,
         };
@@ -172,7 +171,7 @@ impl Settings {
             return Ok(None);
         }
         match schema_registry::find(session, options, &self.registry) {
-            // What a pipe gets must not depend on whether a registry happens to run.
+            // Piped output must not depend on whether a registry happens to be running.
             Ok(None) if session.terminals.stdout && self.registry.is_empty() => {
                 Ok(runtime()?.block_on(local_registry::find(session, options)).map(|registry| (registry, false)))
             }

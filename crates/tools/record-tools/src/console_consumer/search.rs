@@ -21,7 +21,7 @@ use super::unknown_fields::UnknownFields;
 use crate::query::{Excess, Query};
 use crate::to_print::{Shown, ToPrint};
 
-/// Returns the flags about fields.
+/// Returns `--where`, `--select` and the flag for raw string output.
 pub(crate) fn args() -> [clap::Arg; 3] {
     [
         value("where", "CONDITION", "Filter with a jq condition: '.amount > 100'").long_help(
@@ -41,12 +41,12 @@ pub(crate) struct Search {
     conditions: Vec<Query>,
     selection: Option<Query>,
     is_raw: bool,
-    /// Those of the key, the value and the headers, as far as they change what a filter sees.
+    /// The key, value and header deserializers, where they affect a filter's input.
     deserializers: [Option<Deserializer>; 3],
     pub(super) decoding: Option<Box<Decoding>>,
-    /// What `--select` has given for the last record that passed.
+    /// The `--select` results for the last matching record.
     selected: Vec<Vec<u8>>,
-    /// Those of the records that did not pass. The others' are counted when they are printed.
+    /// The unknown fields of non-matching records. Those of matches are counted when printed.
     unsearched: UnknownFields,
 }
 
@@ -72,8 +72,7 @@ impl Search {
         })
     }
 
-    /// Takes the deserializers that the user has named. Returns whether the search needs keys to be
-    /// decoded by their schema, and whether it needs that of values.
+    /// Sets the deserializers. Returns whether keys and values need schema decoding for the search.
     pub(super) fn read_as(&mut self, [key, value, headers]: [Option<Deserializer>; 3]) -> Result<[bool; 2], Usage> {
         self.key = self.key_text.as_deref().map(|text| Key::new(text, key)).transpose()?;
         let reads = |at: usize| self.conditions.iter().chain(&self.selection).any(|query| query.reads()[at]);
@@ -106,7 +105,7 @@ impl Search {
         });
     }
 
-    /// Forgets what was counted, because it was told or the records will be read again.
+    /// Resets the counters, after they were reported or before records are read again.
     pub(super) fn restart(&mut self) {
         self.queries().for_each(Query::restart);
         self.unsearched = UnknownFields::default();
@@ -154,13 +153,12 @@ impl Search {
         Ok(!self.selected.is_empty())
     }
 
-    /// Returns the texts that replace the value of the last record that passed. Without `--select`
-    /// there are none.
+    /// Returns the `--select` results, if any, that replace the last matching record's value.
     pub(super) fn selected(&self) -> &[Vec<u8>] {
         &self.selected
     }
 
-    /// Tells the user what the filters have left out since the last call, and why they may be wrong.
+    /// Reports the records that the filters have skipped since the last call, and likely mistakes.
     pub(super) fn conclude(&mut self, session: &mut Session) {
         let named = self.conditions.iter().map(|query| ("--where", query)).chain(self.selection.iter().map(|query| ("--select", query)));
         named.flat_map(|(flag, query)| query.notices(flag)).for_each(|notice| session.warn(notice));

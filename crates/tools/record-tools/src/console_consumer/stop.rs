@@ -1,5 +1,4 @@
-//! Detects that reading must stop: the user or another program sends a signal, or the reader of
-//! standard output is gone.
+//! Detects when reading must stop: on a signal, or when standard output is closed.
 
 use std::time::Duration;
 
@@ -49,7 +48,6 @@ impl Stop {
         self.until(|ending| *ending != Ending::No).await
     }
 
-    /// Waits for the second signal.
     pub(crate) async fn wait_for_second_signal(&self) {
         self.until(|ending| *ending == Ending::Again).await;
     }
@@ -82,8 +80,7 @@ impl Signals {
                 self.first = Some(Instant::now());
                 self.sender.send_replace(Ending::Signal(exit));
             }
-            // A closed terminal is not a request to hurry, and both it and its shell send the
-            // signal.
+            // SIGHUP never forces an exit, because both the terminal and its shell send it.
             Some(first) if first.elapsed() < ONE_STOP || exit == signals::HUNG_UP.0 => {}
             Some(_) => drop(self.sender.send_replace(Ending::Again)),
         }
@@ -101,15 +98,14 @@ fn listen_for_signals(sender: watch::Sender<Ending>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts a thread that waits until the other end of standard output is closed. The thread ends
-/// with the process.
+/// Starts a detached thread that waits until the reader closes standard output.
 #[cfg(unix)]
 fn watch_output(sender: watch::Sender<Ending>) {
     use rustix::event::{PollFd, PollFlags, poll};
     use rustix::fs::FileType;
     std::thread::spawn(move || {
         let output = std::io::stdout();
-        // The poll of macOS misjudges devices and sockets. There the next write finds their end.
+        // On macOS `poll` is unreliable for devices and sockets, so the next write detects a close.
         let is_pipe = || rustix::fs::fstat(&output).is_ok_and(|found| FileType::from_raw_mode(found.st_mode) == FileType::Fifo);
         let gone = match cfg!(target_os = "linux") {
             true => PollFlags::ERR | PollFlags::HUP | PollFlags::NVAL,
@@ -117,7 +113,7 @@ fn watch_output(sender: watch::Sender<Ending>) {
             false => return,
         };
         loop {
-            // Linux reports errors and hang-ups unasked, but macOS does not.
+            // Linux always reports errors and hang-ups, but macOS only on request.
             let mut watched = [PollFd::new(&output, PollFlags::HUP)];
             match poll(&mut watched, None) {
                 Ok(_) if watched[0].revents().intersects(gone) => break,

@@ -1,5 +1,4 @@
-//! Implements `--tail N`, which prints the last N records of all partitions together, ordered by
-//! their timestamps.
+//! `--tail N` prints the newest N records across all partitions, ordered by timestamp.
 //!
 //! The newest N records may all be in one partition, so N records are read from each. Offsets have
 //! gaps where transactions ended and where a topic was compacted. If a partition returns too few
@@ -33,7 +32,7 @@ pub(super) struct Extent {
     pub(super) end: i64,
 }
 
-/// Decides which records count.
+/// The filters that a record must pass to count towards `--tail`.
 pub(super) struct Sieve<'a> {
     pub(super) filter: &'a Filter,
     pub(super) decoding: Option<&'a mut Decoding>,
@@ -50,7 +49,7 @@ impl Sieve<'_> {
         }
         let is_found = match self.search.passes(record).transpose() {
             Ok(is_found) => is_found == Some(true),
-            // Like any record that cannot be printed, it is named and skipped when its turn comes.
+            // Keep the record: printing will report and skip it like any other unprintable one.
             Err(_) if self.skips_errors => true,
             Err(error) => return Err(explained(record, error)),
         };

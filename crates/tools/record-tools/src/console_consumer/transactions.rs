@@ -18,10 +18,10 @@ use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
 use crate::to_print::ToPrint;
 
-/// The most batches to remember in a partition. Beyond it, the counts can be too low.
+/// The maximum number of batches tracked per partition. Beyond it, the counts may be too low.
 const MAX_BATCHES: usize = 1 << 18;
 
-/// What the consumer's fetch task has seen.
+/// The transactional batches observed in fetch responses.
 #[derive(Default)]
 pub(super) struct Fetched {
     has_transactions: AtomicBool,
@@ -120,7 +120,7 @@ pub(super) struct Counts {
 #[derive(Default)]
 pub(super) struct Transactions {
     pub(super) fetched: Arc<Fetched>,
-    /// The latest consecutive offsets that were printed. Counting them together saves the lock.
+    /// The latest range of consecutive printed offsets, batched to avoid locking per record.
     run: Option<(TopicPartition, Range<i64>)>,
 }
 

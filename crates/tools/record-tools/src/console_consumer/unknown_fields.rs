@@ -1,5 +1,5 @@
-//! Counts the fields that records have and their schema lacks. Protobuf passes over them, so with
-//! the wrong schema a record can decode to nothing but defaults.
+//! Counts the fields that records have and their schema lacks. Protobuf skips them, so with the
+//! wrong schema a record can decode to nothing but defaults.
 
 use crate::to_print::ToPrint;
 
@@ -7,7 +7,7 @@ use crate::to_print::ToPrint;
 pub(super) struct UnknownFields {
     fields: u64,
     records: u64,
-    /// Where the first of these records is.
+    /// The position of the first record with unknown fields.
     first: String,
 }
 

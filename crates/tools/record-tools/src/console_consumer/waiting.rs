@@ -1,5 +1,4 @@
-//! Waits for a topic that does not exist yet, and tells the user when this member of a group has no
-//! partition.
+//! Waits for a missing topic, and warns when this group member has no assigned partitions.
 
 use std::time::Duration;
 
@@ -12,7 +11,6 @@ use super::options::Request;
 use super::partitions::{Finder, Source};
 use super::reading::End;
 
-/// How often to look for the topic.
 const AGAIN: Duration = Duration::from_millis(200);
 /// The time after which a user gets a notice. A shorter wait needs none, and by then a group has
 /// distributed its partitions.

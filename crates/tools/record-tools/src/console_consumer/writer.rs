@@ -6,8 +6,7 @@ use std::sync::mpsc as std_mpsc;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// The capacity of the queue to the thread, so that one buffer can be filled while another is
-/// written.
+/// The writer queue's capacity. Two lets one buffer be filled while another is written.
 const QUEUED: usize = 2;
 
 pub(crate) struct Writer {
@@ -73,7 +72,7 @@ impl Writer {
         drop(self.buffers);
         match self.done.await {
             Ok(result) => result,
-            Err(_) => (Box::new(io::sink()), Err(io::Error::other("the thread that writes ended"))),
+            Err(_) => (Box::new(io::sink()), Err(io::Error::other("the output thread exited unexpectedly"))),
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Checks that the topics for the records exist, and that they have the partitions that the records
-//! name.
+//! Checks that the records' target topics and partitions exist.
 //!
 //! Invariant: if the tool can know in advance that it cannot send all records, it refuses them
 //! before it sends the first one. Otherwise users would have to clean up an incomplete copy.
@@ -29,7 +28,7 @@ pub(super) struct Asked<'a> {
     pub(super) line: u64,
     /// The topic from which a JSON record was exported, if the record chooses its own partition.
     pub(super) source: Option<&'a str>,
-    /// The same topic, whichever partition the record goes to.
+    /// The topic that the record was exported from, even if it names no partition.
     pub(super) original: Option<&'a str>,
     /// How many records were sent before this one.
     pub(super) sent: u64,
@@ -42,15 +41,15 @@ pub(super) struct Destination<'a> {
     needs_topic: bool,
     /// The topic of the last record, and how many partitions it has.
     known: Option<(String, i32)>,
-    /// The timestamp below which a record for that topic needs a check.
+    /// The timestamp below which a record for the current topic needs a retention check.
     oldest: i64,
-    /// The same timestamp for each topic whose retention is known.
+    /// The retention cutoff timestamp of each topic whose retention is known.
     kept_since: BTreeMap<String, i64>,
     /// Topics that were created for these records, so partitions may be added to them.
     created: BTreeSet<String>,
     /// How many partitions the records need, if that is known in advance.
     needed: Option<i32>,
-    /// Counts typed lines, to choose their partitions in turn.
+    /// The round-robin counter for partitioning interactively typed lines.
     next: usize,
 }
 
@@ -168,8 +167,7 @@ impl<'a> Destination<'a> {
             }
             Err(error) => return Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
         };
-        // Records that choose their own partition need as many partitions as their original topic
-        // has.
+        // Records with explicit partitions need as many as their source topic has.
         let original = match asked.source.filter(|source| asked.record.partition.is_some() && *source != topic) {
             Some(source) => self.partitions_of(source).await,
             None => None,
@@ -229,7 +227,7 @@ impl<'a> Destination<'a> {
         Ok(())
     }
 
-    /// Returns the partition for a typed line. The partitions that have a leader take turns.
+    /// Picks a partition for a typed line, round-robin among those with a leader.
     pub(super) fn in_turn(&mut self, topic: &str) -> Option<i32> {
         let metadata = self.producer.cluster().metadata();
         let partitions = &metadata.topic(topic)?.partitions;

@@ -26,7 +26,7 @@ const IGNORE_RULES: &str = "add --ignore-rules";
 pub(super) struct Encoding<'a> {
     schemas: &'a Schemas,
     encoders: [Option<Encoder>; 2],
-    /// The schemas of those encoders.
+    /// The schemas of the key and value encoders.
     loaded: [Option<LocalSchema>; 2],
     /// The schemas that do not have their id yet.
     unpublished: [Option<Unpublished>; 2],
@@ -57,8 +57,7 @@ impl Encoded {
 }
 
 impl<'a> Encoding<'a> {
-    /// Loads the schemas. This changes nothing in the registry. Returns `None` if there is nothing to
-    /// encode.
+    /// Loads the schemas without registering any. Returns `None` if there is nothing to encode.
     pub(super) async fn prepare(session: &mut Session, schemas: &'a Schemas, topic: Option<&str>) -> anyhow::Result<Option<Encoding<'a>>> {
         let mut encoding = Encoding {
             schemas,
@@ -91,7 +90,6 @@ impl<'a> Encoding<'a> {
         self.encoders.each_ref().map(Option::is_some)
     }
 
-    /// Returns the schemas of keys and values.
     pub(super) fn loaded(&self) -> [Option<&LocalSchema>; 2] {
         self.loaded.each_ref().map(Option::as_ref)
     }
@@ -155,7 +153,7 @@ impl<'a> Encoding<'a> {
             let written = if is_typed_key { encoder.encode_key(text, &mut out) } else { encoder.encode(text, &mut out) };
             written.map_err(|error| mistake(format!("does not fit its schema: {error}")))?;
             encoded.parts[at] = Some(out);
-            // Readers prefer this header, so one from an exported record would mislead them.
+            // Consumers prefer the schema id header, so drop a stale one from an exported record.
             encoded.headers.retain(|header| header.key != part.header().as_bytes());
             encoded.headers.extend(encoder.header().cloned());
         }
@@ -176,7 +174,7 @@ fn registry(schemas: &Schemas) -> Result<&Registry, Usage> {
     schemas.registry.as_ref().ok_or_else(|| Usage::new("no schema registry is known; add --schema-registry URL, or name a schema file"))
 }
 
-/// Finds the schema of one part.
+/// Resolves the schema of either the key or the value.
 struct Finder<'a> {
     schemas: &'a Schemas,
     choice: &'a Choice,
@@ -206,7 +204,7 @@ impl Finder<'_> {
         Ok(!self.schemas.only_warns)
     }
 
-    /// Refuses a subject with rules before anything is registered or sent.
+    /// Rejects a subject with data contract rules before anything is registered or sent.
     async fn permit(&self, name: Option<&str>, found: Option<&RegisteredSchema>) -> anyhow::Result<Permit> {
         let Some(registry) = &self.schemas.registry else { return Ok(Permit::without_registry()) };
         let subject = self.subject(name).ok().or_else(|| found?.subject.clone());
@@ -311,7 +309,7 @@ impl Finder<'_> {
         Ok(registry.references(&home, self.choice.references.clone()).await?)
     }
 
-    /// Returns a subject that shows the registry in which context to look, or an empty text.
+    /// Returns a subject that selects the registry's schema context, or an empty string.
     fn context(&self) -> String {
         self.subject(None).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! `--generate`, which makes up the records in place of reading them.
+//! `--generate` produces synthetic records instead of reading input.
 
 use std::fs::File;
 use std::io::Read;
@@ -21,14 +21,13 @@ use tokio::time::Instant;
 
 use crate::schema_options;
 
-/// The records in a second if neither a rate nor a count limits them.
+/// The default records per second, if neither `--rate` nor `--count` is given.
 const USUAL_RATE: f64 = 10.0;
-/// The lowest rate, at which every pause still fits the clock.
+/// The lowest rate, so that the interval between records cannot overflow the clock.
 const MIN_RATE: f64 = 1e-6;
 /// How far the records may fall behind their rate and still catch up.
 const MAX_BACKLOG: Duration = Duration::from_secs(1);
 
-/// Returns the flags that this file reads.
 pub(super) fn args() -> [Arg; 6] {
     [
         optional_value("generate", "SOURCE", "Generate test records from a quickstart or schema").long_help(format!(
@@ -47,7 +46,7 @@ pub(super) fn args() -> [Arg; 6] {
     ]
 }
 
-/// What the records look like.
+/// The schema or samples from which records are generated.
 #[derive(Clone, Debug)]
 pub(super) enum Model {
     /// A quickstart's schema, or a file's.
@@ -57,7 +56,7 @@ pub(super) enum Model {
     Encoding,
 }
 
-/// What the flags ask for.
+/// The parsed options of `--generate`.
 #[derive(Clone, Debug)]
 pub(super) struct Generation {
     pub(super) model: Model,
@@ -122,7 +121,7 @@ fn samples(argument: &str) -> anyhow::Result<String> {
 /// Where the keys come from.
 enum Keys {
     None,
-    /// A field of the value, as JSON for the keys' schema or else as people type it.
+    /// A field of the value: as JSON if keys have a schema, otherwise as plain text.
     Field {
         name: String,
         as_json: bool,
@@ -131,7 +130,7 @@ enum Keys {
     Generated(Box<Generator>),
 }
 
-/// Makes the keys and values, each when it is due.
+/// Generates keys and values at the configured rate.
 pub(super) struct Generated {
     values: Generator,
     keys: Keys,

@@ -11,8 +11,7 @@ use super::options::Request;
 use crate::record_json::{self, RecordJsonError, RecordRead};
 
 impl Sending<'_> {
-    /// Sends the record in this line, or the records that end on it. The inner error is about the
-    /// line.
+    /// Sends the JSON records that end on this line. The inner error means invalid input.
     pub(super) async fn json_line(&mut self, session: &mut Session, line: &[u8]) -> anyhow::Result<anyhow::Result<()>> {
         let decoded;
         let line = if std::str::from_utf8(line).is_ok() {
@@ -49,8 +48,7 @@ impl Sending<'_> {
         self.json_records(session, ended).await
     }
 
-    /// Parses a JSON record. A key that was exported without a schema is a mistake only if the user
-    /// has named one.
+    /// Parses a JSON record. A key exported without a schema is an error only if one was specified.
     fn read_json(&mut self, text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError> {
         let read = record_json::read(text, line, self.by_schema);
         let Some(encoding) = self.encoding.as_mut().filter(|encoding| encoding.has_found_key_schema()) else { return read };

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 /// The number of bytes in one read.
 const CHUNK: usize = 256 * 1024;
-/// How many blocks can wait for the tool.
+/// The capacity of the queue of input blocks.
 const WAITING: usize = 8;
 
 /// The blocks that the thread has read.
@@ -33,8 +33,7 @@ impl Blocks {
         Ok(Blocks { blocks, used })
     }
 
-    /// Returns the next block, or `None` at the end. The future can be dropped without losing a
-    /// block.
+    /// Returns the next block, or `None` at the end of the input. Cancel-safe.
     pub(super) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         self.blocks.recv().await.transpose()
     }

@@ -1,17 +1,16 @@
 //! Reads JSON records in the forms in which people save them: with a byte order mark, in UTF-16, as
 //! a list, or on several lines.
 //!
-//! Invariant: programs write each record on its own line, and such records are neither copied nor
-//! parsed here.
+//! Invariant: the common case of one record per line is neither copied nor parsed here.
 
 use ottla_cli::exit::Failure;
 
 use crate::record_json::{self, RecordRead};
 
-/// Reads all records of a text, or none if one is wrong or there are more than `most`.
+/// Parses all records in `text`. Fails if any is invalid or there are more than `most`.
 ///
-/// `has_schema` says whether keys and values have one. Each record comes with the same for its own
-/// parts: whether they are JSON that the schema must encode, and were not exported as bytes.
+/// `has_schema` says whether keys and values have a schema. The flags returned with each record say
+/// whether its key and value are JSON to encode, rather than exported bytes.
 pub fn read_all(text: &str, most: usize, has_schema: [bool; 2]) -> Result<Vec<(RecordRead, [bool; 2])>, Failure> {
     let (mut open, mut records) = (Records::default(), Vec::new());
     for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {

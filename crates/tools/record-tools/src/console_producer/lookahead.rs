@@ -1,5 +1,4 @@
-//! Reads a file of JSON records before the first one is sent, to find out which partitions they
-//! name.
+//! Scans a file of JSON records before sending, to find out which partitions they need.
 //!
 //! A pipe can be read only once, so its records are checked one by one as they arrive.
 
@@ -27,14 +26,12 @@ pub(super) async fn partitions_needed(path: &str) -> Option<i32> {
     source::size(path).ok()??;
     let file = source::open(path).ok()?;
     let (send, needed) = oneshot::channel();
-    // This needs its own thread, because a runtime waits for its blocking threads even after
-    // Ctrl-C.
+    // Use a plain thread, because the runtime waits for blocking tasks even after Ctrl-C.
     std::thread::spawn(move || send.send(look_through(file)));
     needed.await.ok().flatten()
 }
 
-/// Returns the number of partitions that a file's records need, and restores the position in the
-/// file.
+/// Returns how many partitions a file's records need, and restores the file position.
 fn look_through(mut file: File) -> Option<i32> {
     let start = file.stream_position().ok()?;
     // Lines that are not records are skipped here and reported later, when they are sent.

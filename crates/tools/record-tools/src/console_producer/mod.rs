@@ -5,12 +5,10 @@
 //! does not exist, it reports an error before it sends anything. It keeps bytes that are not UTF-8,
 //! and uses the client's defaults for missing flags.
 //!
-//! Beyond Kafka's tool: files, CSV, JSON, fixed keys, headers, partitions and timestamps, deletions,
-//! generated records, and on a terminal a line editor and partitions that take turns for lines
-//! without a key.
+//! Beyond Kafka's tool: files, CSV, JSON, fixed keys, headers, partitions and timestamps,
+//! tombstones, generated records, and on a terminal line editing and round-robin partitioning.
 //!
-//! Like Kafka's tool, this one begins no transactions, so with `transactional.id` the first record
-//! is an error.
+//! Like Kafka's tool, it begins no transactions, so `transactional.id` fails the first record.
 //!
 //! Invariant: the tool sends everything that it has read before it ends, whether the input ends, a
 //! line is not a record, or the user presses Ctrl-C (then only for a short time). Source:
@@ -88,7 +86,7 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 const HURRY: Duration = Duration::from_millis(1500);
 /// How much longer than its record a line may be, for separators and the names of fields.
 const LINE_OVERHEAD: usize = 64 << 10;
-/// The most bytes that JSON needs for one byte, as in `\u0000`.
+/// The maximum length of the JSON escape for one byte, as in `\u0000`.
 const JSON_ESCAPE: usize = 6;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -100,7 +98,7 @@ pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<S
     // The main thread reads the records; the runtime's thread compresses and sends the batches.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(end_if_stuck(session.program().to_owned(), produce(session, &request, &config)));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
@@ -229,10 +227,9 @@ impl Outcomes {
 struct Sending<'a> {
     producer: &'a Producer,
     request: &'a Request,
-    /// Whether a user types the lines.
+    /// Whether the input is typed interactively.
     is_typed: bool,
-    /// Whether typed lines without a key go to each partition in turn. This is off if the user has
-    /// set a partitioner.
+    /// Whether typed lines without a key are sent round-robin. Off if a partitioner is configured.
     takes_turns: bool,
     outcomes: Arc<Outcomes>,
     destination: Destination<'a>,
@@ -241,7 +238,7 @@ struct Sending<'a> {
     by_schema: [bool; 2],
     /// The number of records that were passed to the producer.
     accepted: u64,
-    /// Whether the last of them failed with `--sync`, which `outcomes` does not count.
+    /// Whether the last record failed with `--sync`, which `outcomes` does not count.
     has_sync_failure: bool,
     progress: Progress,
     bytes_read: Arc<AtomicU64>,
@@ -256,8 +253,7 @@ struct Sending<'a> {
     is_latin1: bool,
     /// The headers of the current record. All records reuse this list, which saves allocations.
     headers: Vec<RecordHeader>,
-    /// When the current lines were read, in milliseconds since the epoch. It is set when the first
-    /// of them becomes a record.
+    /// When the current lines were read, in epoch milliseconds. Set at their first record.
     read_ms: Option<i64>,
     clock: SystemClock,
 }
@@ -302,7 +298,7 @@ impl<'a> Sending<'a> {
     /// and with `--sync` at the first record that fails. Returns an exit code if the user
     /// interrupted the tool.
     async fn all(&mut self, session: &mut Session, generated: Option<Generated>) -> anyhow::Result<Option<Exit>> {
-        // The user learns of a misspelt topic before typing a record.
+        // Report a misspelt topic before the user types a record.
         if let Some(topic) = self.request.topic.as_deref().filter(|_| self.request.needs_topic) {
             self.destination.exists(topic).await?;
         }
@@ -378,8 +374,7 @@ impl<'a> Sending<'a> {
         }
     }
 
-    /// Sends the lines of a pipe or file. In the compatible mode this also reads a terminal, as
-    /// Kafka's tool does.
+    /// Sends the lines of a pipe or file, or of a terminal in Kafka compatibility mode.
     async fn piped(&mut self, session: &mut Session) -> anyhow::Result<()> {
         let path = &self.request.paths[0];
         let unreadable = || format!("cannot read {}", source::name(path));
@@ -444,8 +439,7 @@ impl<'a> Sending<'a> {
             }
             blocks.done(block);
             self.show_progress();
-            // The code above may never have to wait, so this lets the runtime handle signals and
-            // run the producer's task.
+            // This loop may never block, so yield to let signals and the producer's task run.
             tokio::task::yield_now().await;
         }
     }
@@ -474,7 +468,7 @@ impl<'a> Sending<'a> {
         self.json_records(session, ended).await?
     }
 
-    /// Counts a record as not delivered, as the producer would if it got all of it.
+    /// Counts an oversized record as failed, as the producer would if it got the whole record.
     fn too_long(&mut self, line: u64) -> anyhow::Result<()> {
         let reason = format!("the record is larger than max.request.size, which is {} bytes", self.max_size);
         if self.request.sync {
@@ -496,7 +490,7 @@ impl<'a> Sending<'a> {
         if self.line.is_multiple_of(SAME_TIME) {
             self.read_ms = None;
         }
-        // Editors leave empty lines, and one that is not a record holds nothing that could be lost.
+        // Editors leave empty lines, and skipping one that does not parse loses no data.
         let is_blank = line.is_empty() && !session.compat();
         match &request.input {
             Input::Lines(_) | Input::Template(_) if self.by_schema[1] && line.trim_ascii().is_empty() => {}
@@ -554,8 +548,7 @@ impl<'a> Sending<'a> {
         Ok(())
     }
 
-    /// Handles a line that is not a record. This is an error for a pipe; a user who types can
-    /// simply type the line again.
+    /// Handles an invalid line: fatal for a pipe, while an interactive user can retype it.
     fn not_a_record(&mut self, session: &mut Session, error: anyhow::Error) -> anyhow::Result<()> {
         if !self.is_typed {
             return Err(error);
@@ -564,11 +557,9 @@ impl<'a> Sending<'a> {
         Ok(())
     }
 
-    /// Passes a record to the producer. `original` is the topic from which a JSON record was
-    /// exported.
+    /// Passes a record to the producer. `original` is the source topic of an exported record.
     async fn offer(&mut self, session: &mut Session, record: ProducerRecord<'_>, original: Option<&str>) -> anyhow::Result<()> {
-        // In the compatible mode, each record waits for its topic in the producer, as with Kafka's
-        // tool.
+        // In compatibility mode the producer waits for the topic instead, as in Kafka's tool.
         if !session.compat() && !self.destination.is_known(&record) {
             let source = original.filter(|_| self.request.partition.is_none());
             let asked = Asked { record, line: self.line, source, original, sent: self.accepted };

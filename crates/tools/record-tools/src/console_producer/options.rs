@@ -199,14 +199,14 @@ pub(super) enum Input {
     /// Each line is the key of a record to delete.
     Keys,
     Json,
-    /// The tool sends one deletion and does not read standard input.
+    /// Send one tombstone, without reading standard input.
     OneTombstone,
-    /// The tool makes up the records and does not read standard input.
+    /// Generate the records, without reading standard input.
     Generated(Box<Generation>),
 }
 
 impl Input {
-    /// Returns whether a line is taken apart, or is a key. Otherwise its bytes are the value.
+    /// Returns whether a line is parsed into fields or is a key, rather than being the value.
     pub(super) fn has_fields(&self) -> bool {
         match self {
             Input::Lines(reader) => reader.parses_keys() || reader.parses_headers(),
@@ -216,7 +216,7 @@ impl Input {
     }
 }
 
-/// The records to send.
+/// The parsed command line of the console producer.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     /// The topic of all records. JSON records may name their own.
@@ -237,8 +237,7 @@ pub(super) struct Request {
     pub(super) key: Option<Bytes>,
     pub(super) headers: Vec<RecordHeader>,
     pub(super) partition: Option<i32>,
-    /// Whether keys choose the partitions of JSON records, instead of the partitions in the
-    /// records.
+    /// Whether JSON records are partitioned by key, ignoring their own partition field.
     pub(super) repartition: bool,
     /// Milliseconds since the epoch.
     pub(super) timestamp: Option<i64>,
@@ -248,8 +247,7 @@ pub(super) struct Request {
 const RENAMED: [(&str, &str); 3] =
     [("command-config", "producer.config"), ("command-property", "producer-property"), ("reader-property", "property")];
 
-/// Prints a notice about a deprecated flag. It goes to standard output only in the compatible mode,
-/// as in Kafka's tool.
+/// Prints a deprecation notice: to standard output in compatibility mode only, like Kafka.
 fn deprecated(session: &mut Session, notice: &str) -> anyhow::Result<()> {
     if session.compat() {
         writeln!(session.out, "Warning: {notice}")?;
@@ -434,7 +432,7 @@ fn header(text: &str) -> Result<RecordHeader, Usage> {
 
 /// Parses any number of milliseconds since 1970, or a date and time.
 fn timestamp(text: &str) -> Result<i64, Usage> {
-    // Tests use small timestamps. Ten digits are the seconds of our time.
+    // Small numbers are milliseconds, as used in tests. Ten digits look like epoch seconds.
     if let Ok(ms @ 0..1_000_000_000) = text.parse::<u32>() {
         return Ok(i64::from(ms));
     }
@@ -478,8 +476,7 @@ pub(super) fn producer_config(session: &mut Session, options: &Options) -> anyho
         }
     }
     if options.has("sync") {
-        // With `--sync` there is only one record at a time, so waiting for others would only cost
-        // time.
+        // With `--sync` only one record is in flight, so lingering would only add latency.
         config = config.or_default("linger.ms", "0").map_err(ConnectError::from)?;
     }
     session.warn_of_config(config.warnings());

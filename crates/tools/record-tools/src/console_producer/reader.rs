@@ -12,7 +12,6 @@ use ottla_cli::exit::{Failure, excerpt};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::protocol::batch::RecordHeader;
 
-/// The rules for parsing lines.
 #[derive(Clone, Debug)]
 pub(super) struct LineReader {
     key_separator: Option<Finder<'static>>,
@@ -80,8 +79,7 @@ impl LineReader {
         self.key_separator.is_some()
     }
 
-    /// Parses a line and adds its headers to `headers`. `number` is the line's number, counted from
-    /// 1.
+    /// Parses line `number` (counted from 1), and adds its headers to `headers`.
     pub(super) fn parse<'a>(&self, line: &'a [u8], number: u64, headers: &mut Vec<RecordHeader>) -> Result<ParsedLine<'a>, Failure> {
         let mut rest = line;
         let listed = match &self.headers_delimiter {
@@ -100,8 +98,7 @@ impl LineReader {
         Ok(ParsedLine { key: key.filter(|key| !self.is_null(key)), value: Some(rest).filter(|value| !self.is_null(value)) })
     }
 
-    /// Returns an error of [`LineReader::parse`] in clearer words, unless `compat` asks for
-    /// Kafka's.
+    /// Rewords an error of [`LineReader::parse`], unless `compat` requires Kafka's message.
     pub(super) fn explained(&self, failure: Failure, line: &[u8], number: u64, compat: bool) -> Failure {
         if compat || !failure.message.starts_with("No ") {
             return failure;
@@ -119,8 +116,7 @@ impl LineReader {
         self.null_marker.as_deref() == Some(field)
     }
 
-    /// Removes the text before a separator, and the separator itself, from the beginning of `rest`.
-    /// Returns that text.
+    /// Consumes `rest` through the next separator, and returns the bytes before it.
     fn cut<'a>(
         &self,
         line: &[u8],

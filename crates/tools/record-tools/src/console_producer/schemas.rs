@@ -1,7 +1,7 @@
-//! Reads from flags and properties by which schemas the console producer encodes keys and values.
+//! Reads the flags and properties that select the console producer's key and value schemas.
 //!
-//! Invariant: a registry that only a file or a profile names changes nothing by itself. Nor does the
-//! local one, unless a user types the records.
+//! Invariant: a registry set only in a file or profile does not turn on encoding by itself. Nor
+//! does a detected local registry, unless the input is interactive.
 
 use std::path::PathBuf;
 
@@ -23,7 +23,6 @@ use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};
 /// The flags that exist for keys and for values, without `key-` or `value-`.
 const OF_PART: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];
 
-/// Returns the flags that this file reads.
 pub(super) fn args() -> Vec<Arg> {
     let registered = [
         value("value-subject", "SUBJECT", "Subject of the value schema [default: TOPIC-value]"),
@@ -48,7 +47,7 @@ pub(super) fn args() -> Vec<Arg> {
 #[derive(Clone, Debug)]
 pub(super) enum Source {
     File(String),
-    /// The text of one of Confluent's properties.
+    /// A schema given inline in one of Confluent's properties.
     Text(SchemaType, String),
     /// The schema from which the records are generated.
     Model(LocalSchema),
@@ -57,16 +56,16 @@ pub(super) enum Source {
     Version(Version),
 }
 
-/// How a record names its schema.
+/// Which schema id is written into each record.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Naming {
     Bare,
-    /// By the id under which it was found.
+    /// The id under which the schema was found in the registry.
     AsFound,
     Id(i32),
-    /// By the id that it has, or gets, in the subject.
+    /// The id that the schema has in the subject, or gets when it is registered.
     Published(Publication),
-    /// The latest version of the subject takes its place.
+    /// Use the subject's latest version instead of the given schema.
     Latest,
 }
 
@@ -80,11 +79,11 @@ pub(super) struct Choice {
     pub(super) references: Vec<Reference>,
     pub(super) place: IdPlace,
     pub(super) codec: CodecOptions,
-    /// Whether nothing names this schema, so that the part is sent as it is if its subject is missing.
+    /// Whether the schema is only implied, so the data is sent unencoded if its subject is missing.
     pub(super) is_optional: bool,
 }
 
-/// All that the user has said about schemas.
+/// The console producer's schema options.
 #[derive(Clone, Debug)]
 pub(super) struct Schemas {
     pub(super) choices: [Option<Choice>; 2],
@@ -101,7 +100,7 @@ pub(super) struct Schemas {
     pub(super) only_warns: bool,
 }
 
-/// The properties of Confluent's line readers that count for both keys and values.
+/// The properties of Confluent's line readers that apply to both keys and values.
 #[derive(Clone, Copy)]
 struct Shared {
     format: Option<SchemaType>,
@@ -134,7 +133,7 @@ impl Schemas {
         let is_json = options.last("input") == Some("json");
         let is_unasked = format.is_none() && has_flags == [false; 2] && !schema_options::has_registry_flag(options);
         let registry = if is_unasked {
-            // An export has the bytes that it should have.
+            // Exported records already have their final bytes, so do not look for a schema.
             let may_look =
                 session.terminals.stdout && !is_json && options.has("topic") && !properties.keys().any(|key| is_registry_property(key));
             let Some(local) = may_look.then(|| find_local(session, options)).transpose()?.flatten() else { return Ok(None) };
@@ -147,7 +146,7 @@ impl Schemas {
             return Err(Usage(format!("--generate needs a source; {advice}")).into());
         }
         let registry = registry.map(|registry| registry.ignoring_rules(options.has("ignore-rules")));
-        // Nothing has asked for a schema, so the properties about schemas stay unknown ones.
+        // No schema was requested, so schema properties are still reported as unknown.
         let mut of_lines = properties.clone();
         of_lines.retain(|key, _| key == "topic" || key == "parse.key");
         let properties = if is_unasked { &mut of_lines } else { properties };
@@ -187,7 +186,7 @@ impl Schemas {
             let is_serialized = part == Part::Key && serializer.is_some();
             let is_wanted = has_flags[at] || (is_needed[at] && !is_serialized);
             let choice = match model {
-                // A registry that was asked for gets the schema, as from a file of --value-schema.
+                // With an explicit registry, register the schema as if it came from --value-schema.
                 Some(Model::Schema(schema)) if part == Part::Value && is_wanted && !has_flags[at] && !is_unasked => {
                     Some(Choice::of_model(schema, shared))
                 }
@@ -246,7 +245,7 @@ impl Choice {
     }
 }
 
-/// Returns the registry for a call that asks for a schema.
+/// Returns the schema registry to use when a schema was requested.
 fn find_registry(
     session: &mut Session,
     options: &Options,
@@ -335,7 +334,7 @@ fn choose(
             }
         },
     };
-    // `use.schema.id` replaces the given schema, which only has to be compatible with that one.
+    // `use.schema.id` replaces the given schema, which need only be compatible with it.
     let (source, naming) = match naming {
         Naming::Id(used) if id.is_none() => (Source::Id(used), Naming::AsFound),
         _ => (source, naming),

@@ -73,8 +73,7 @@ impl TemplateReader {
         self.steps.iter().any(|step| step.field == field)
     }
 
-    /// Parses a line, puts its fields into `record` and its headers into `headers`. `number` is the
-    /// line's number, counted from 1.
+    /// Parses line `number` (counted from 1) into `record` and `headers`.
     pub(super) fn parse<'a>(
         &self,
         line: &'a [u8],
@@ -90,8 +89,7 @@ impl TemplateReader {
         for (at, step) in self.steps.iter().enumerate() {
             let field = match &step.until {
                 None => std::mem::take(&mut rest),
-                // At the end of a line, only the last occurrence of the text counts, because the
-                // value may contain it too.
+                // Match the final literal as a suffix, because the value may contain it too.
                 Some(until) if at + 1 == self.steps.len() => std::mem::take(&mut rest).strip_suffix(until.needle()).ok_or_else(differs)?,
                 Some(until) => {
                     let end = until.find(rest).ok_or_else(differs)?;
@@ -107,8 +105,7 @@ impl TemplateReader {
                 Field::Value => record.value = Some(field).filter(|value| self.null_marker.as_deref() != Some(*value)),
                 Field::Topic => record.topic = text()?,
                 Field::Partition => record.partition = Some(text()?.parse().ok().filter(|it| *it >= 0).ok_or_else(not_a_number)?),
-                // The timestamp -1 means that there is none. Offsets are ignored, because the log
-                // assigns them.
+                // -1 means no timestamp. Offsets are ignored, because the log assigns them.
                 Field::Timestamp => match text()?.parse::<i64>().ok().filter(|it| *it >= -1).ok_or_else(not_a_number)? {
                     -1 => {}
                     ms => record.timestamp = Some(ms),

@@ -33,8 +33,7 @@ pub(super) async fn copy(admin: &Admin, original: &str, topic: &str) -> Result<V
     Ok(names)
 }
 
-/// Returns the age in milliseconds at which the topic deletes records by their own timestamps, if
-/// it does.
+/// Returns the retention time, if the topic deletes records by their producers' timestamps.
 pub(super) async fn retention_ms(admin: &Admin, topic: &str) -> Option<i64> {
     let entries = of(admin, topic).await?;
     let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();

@@ -56,7 +56,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
     let decoding = request.decoding.take();
     let result = runtime.block_on(end_if_stuck(session.program().to_owned(), consume(session, &request, decoding)));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
@@ -253,8 +253,7 @@ impl Reading<'_> {
             match shown.and_then(|shown| self.request.formatter.write(&shown, &mut self.buffer)) {
                 Ok(()) => decided.push((record, self.request.acknowledge_type)),
                 Err(error) => {
-                    // Kafka's tool prints the columns before the one that fails, and counts the
-                    // record.
+                    // Kafka's tool prints the columns before the error, and counts the record.
                     if !session.compat() {
                         self.buffer.truncate(start);
                         self.count -= 1;

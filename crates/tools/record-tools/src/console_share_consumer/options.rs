@@ -1,5 +1,4 @@
-//! Defines the arguments of `kafka-console-share-consumer` and checks which of them can be
-//! combined.
+//! Defines and validates the arguments of `kafka-console-share-consumer`.
 //!
 //! Source: `ConsoleShareConsumerOptions`.
 
@@ -93,7 +92,7 @@ pub(super) struct Request {
     pub(super) reject_on_error: bool,
     pub(super) systest_events: bool,
     pub(super) formatter: Formatter,
-    /// The reading loop takes it.
+    /// The schema decoder, until the read loop takes ownership of it.
     pub(super) decoding: Option<Box<Decoding>>,
     pub(super) config: ClientConfig,
 }
@@ -118,8 +117,7 @@ impl Request {
         if options.has("reject") && options.has("release") {
             return Err(Usage::new("At most one of --reject and --release may be specified.").into());
         }
-        // The tool reports contradictions between flags before it prints notices about former
-        // names.
+        // Report conflicting flags before printing deprecation notices.
         for (old, new) in [("consumer-property", "command-property"), ("consumer-config", "command-config")] {
             if options.has(old) && options.has(new) {
                 return Err(Usage(format!("Options --{old} and --{new} cannot be specified together.")).into());
@@ -178,13 +176,12 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
     if let Some(max) = options.parsed::<i32>("max-messages")?.filter(|max| *max > 0 && !session.compat()) {
-        // A record that is fetched but not printed loses one of its deliveries, so the tool fetches
-        // few records one by one. Released records must come together, or the first would come
-        // again.
+        // A fetched but unprinted record uses up a delivery attempt, so small counts are fetched
+        // singly. With `--release` they are fetched together, or the first would be redelivered.
         let usual = config.int("max.poll.records");
         let at_once = if max >= usual || options.has("release") { max.min(usual) } else { 1 };
         let at_once = at_once.to_string();
-        // In this mode the brokers are asked in turn, so one without records must answer soon.
+        // In this mode brokers are polled one at a time, so an empty one must respond quickly.
         for (key, value) in [("share.acquire.mode", "record_limit"), ("max.poll.records", at_once.as_str()), ("fetch.max.wait.ms", "50")] {
             config = config.or_default(key, value).map_err(ConnectError::from)?;
         }

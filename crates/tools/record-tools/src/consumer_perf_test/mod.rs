@@ -37,12 +37,11 @@ use options::{Request, Topics};
 pub const TOOL: Tool = Tool { name: "kafka-consumer-perf-test", parser: Parser::Jopt, command: options::command, run };
 
 const POLL: Duration = Duration::from_millis(100);
-/// The shortest time between two updates of the progress line, because more frequent ones only cost
-/// time.
+/// The minimum interval between redraws of the progress line.
 const SHOW_EVERY: Duration = Duration::from_millis(100);
 /// The time limit for committing offsets and leaving the group.
 const CLOSE_WITHIN: Duration = Duration::from_secs(30);
-/// The same limit after the user has pressed Ctrl-C.
+/// The close timeout after the user has pressed Ctrl-C.
 const HURRY: Duration = Duration::from_millis(1500);
 const MIB: f64 = 1_048_576.0;
 
@@ -63,7 +62,7 @@ struct Joining {
     assigned: HashSet<TopicPartition>,
     since: Instant,
     total: Duration,
-    /// The time since the last window.
+    /// The rebalance time in the current reporting window.
     window: Duration,
 }
 
@@ -291,8 +290,7 @@ impl Reading<'_> {
                 if self.request.detailed {
                     let count = Count { records: self.count.records - before.records, bytes: self.count.bytes - before.bytes };
                     let stretch = Stretch { count, elapsed, joining };
-                    // The window is printed above the progress bar. Without `suspend`, an old copy
-                    // of the bar would remain.
+                    // `suspend` prints above the progress bar without leaving a stale copy of it.
                     match progress {
                         Some(bar) => bar.suspend(|| self.window(session, &stretch))?,
                         None => self.window(session, &stretch)?,

@@ -53,14 +53,12 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// Which topics to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Topics {
     One(String),
     Matching(String),
 }
 
-/// The test to run.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) topics: Topics,

@@ -18,7 +18,6 @@ use serde_json::{Value, json};
 use super::remote_log;
 use crate::coordinator_records::{Coordinator, split};
 
-/// A decoded key or value.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Decoded {
     Text(String),
@@ -48,8 +47,7 @@ pub(super) enum BytesDecoder {
     Text,
     Integer,
     Long,
-    /// Differs: this prints the bytes as Base64, while Kafka's `DefaultDecoder` prints the address
-    /// of a Java array.
+    /// Differs: prints Base64, while Kafka's `DefaultDecoder` prints a Java array's address.
     Default,
 }
 
@@ -87,7 +85,6 @@ impl BytesDecoder {
     }
 }
 
-/// The way in which keys and values are decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decoder {
     Bytes { key: BytesDecoder, value: BytesDecoder },
@@ -108,8 +105,7 @@ pub(super) const DECODERS: [&str; 7] = [
 ];
 
 impl Decoder {
-    /// Returns the decoder that the flags choose. If there are several flags, the first in the
-    /// order of [`DECODERS`] wins.
+    /// Returns the decoder that the flags select. Of several, the first in [`DECODERS`] wins.
     pub(super) fn choose(options: &Options) -> Result<Decoder, Usage> {
         Ok(match DECODERS.iter().find(|name| options.has(name)).copied() {
             Some("offsets-decoder") => Decoder::Coordinator(Coordinator::Group),
@@ -165,8 +161,7 @@ impl Decoder {
     }
 }
 
-/// Returns why a metadata record cannot be read, in the words of Kafka's `MetadataParseException`
-/// if it has a message for this case.
+/// Describes an unreadable metadata record, like Kafka's `MetadataParseException` if possible.
 fn parse_error(error: &RecordError) -> String {
     match error {
         RecordError::UnknownFrameVersion(0) => "Could not deserialize metadata record with frame version 0. Note that upgrades from the \
@@ -218,8 +213,7 @@ fn try_coordinator_record(coordinator: Coordinator, key: &Bytes, value: Option<&
     Ok((key, Some(json!({"version": version.to_string(), "data": value}))))
 }
 
-/// Decodes the subscriptions and assignments of the members of a classic consumer group, which are
-/// plain bytes in the record.
+/// Decodes the opaque subscription and assignment bytes of a classic group's members.
 fn show_members(group: &mut Value) {
     if group.get("protocolType").and_then(Value::as_str) != Some("consumer") {
         return;
@@ -230,8 +224,7 @@ fn show_members(group: &mut Value) {
     }
 }
 
-/// Replaces the bytes of a field by their decoded form. A field that cannot be decoded stays
-/// unchanged.
+/// Replaces a field's bytes with their decoded form, unless decoding fails.
 fn show_field<M: Message>(member: &mut Value, field: &str) {
     let Some(shown) = member.get_mut(field) else { return };
     let bytes = shown.as_str().and_then(|text| STANDARD.decode(text).ok()).map(Bytes::from);

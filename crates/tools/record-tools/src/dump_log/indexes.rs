@@ -24,8 +24,7 @@ impl Dump<'_> {
         }
     }
 
-    /// Returns the position in the log to which an index entry points, or an error if the log has
-    /// no such position.
+    /// Validates an index entry's position against the log, and returns it.
     fn position_in(&self, log: &LogFile, position: i32) -> Result<u64, Failure> {
         match u64::try_from(position) {
             Ok(position) if position <= log.size_bytes() => Ok(position),

@@ -1,5 +1,4 @@
-//! Prints `.log` and `.checkpoint` files: their batches, the records, and the contents of the
-//! records.
+//! Prints the batches, records and payloads of `.log` and `.checkpoint` files.
 
 use std::io::Write;
 
@@ -25,8 +24,7 @@ impl Dump<'_> {
     pub(super) fn dump_log(&mut self) -> anyhow::Result<()> {
         self.print_start()?;
         if !self.path.exists() && self.path.with_file_name("partition.metadata").exists() {
-            // Ottla's broker creates the first log file with the first record. Later log files have
-            // names with other offsets.
+            // ottla creates a partition's first segment only when the first record is written.
             return Err(Failure::new(format!("{}: no such log", self.file))
                 .advise("an empty partition has no such file; check its directory")
                 .into());
@@ -39,8 +37,7 @@ impl Dump<'_> {
         let mut last_offset = -1;
         loop {
             let position = batches.position();
-            // Preallocated space after the last batch means that a broker is writing to this file,
-            // and not that it is damaged.
+            // Preallocated space after the last batch means an active segment, not corruption.
             if !self.session.compat() && position > 0 && batches.is_at_padding()? {
                 return Ok(());
             }
@@ -143,8 +140,7 @@ impl Dump<'_> {
         let bytes = Bytes::from(batches.bytes(batch)?);
         let unreadable = |error| Failure::new(format!("the batch at position {} of {} cannot be read: {error}", batch.position, self.file));
         let view = BatchView::parse(&bytes).map_err(unreadable)?;
-        // Kafka decompresses a whole batch before it prints any of its records, so it prints none
-        // of a damaged batch.
+        // Kafka decompresses a whole batch first, so it prints no records of a corrupt one.
         if header.compression() != Ok(Compression::None) && view.verify_crc().is_err() {
             for record in view.summaries(Default::default()) {
                 record.map_err(unreadable)?;
@@ -172,8 +168,7 @@ impl Dump<'_> {
         *last_offset = offset;
     }
 
-    /// Prints a message in a format older than Kafka 0.11, and the messages that are compressed
-    /// inside it.
+    /// Prints a pre-0.11 message, and the messages compressed inside it.
     fn print_old_message(&mut self, message: &OldMessage, position: u64, last_offset: &mut i64) -> anyhow::Result<()> {
         let compression = message.compression().map_err(|id| Failure::new(format!("Unknown compression type id: {id}")))?.name();
         self.is_bad |= !message.is_valid;

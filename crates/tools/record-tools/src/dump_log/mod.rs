@@ -60,7 +60,7 @@ fn command() -> Command {
     )
 }
 
-/// What the flags ask for.
+/// The parsed command line of `kafka-dump-log`.
 struct Request {
     files: Vec<String>,
     contents: bool,
@@ -94,8 +94,7 @@ impl Request {
     }
 }
 
-/// Returns a path as `java.io.File` formats it: repeated slashes become one, and a slash at the end
-/// is removed.
+/// Normalizes a path like `java.io.File`: no repeated slashes, and no trailing slash.
 fn java_path(path: &str) -> String {
     let mut text = String::with_capacity(path.len());
     for c in path.chars() {
@@ -116,8 +115,7 @@ struct Dump<'a> {
     /// The path as it is printed.
     file: &'a str,
     path: &'a Path,
-    /// The problems of all files, each with a heading that contains the file's name. They are
-    /// printed at the end, as in Kafka's tool.
+    /// The problems of all files, under per-file headings. Printed at the end, as in Kafka.
     problems: Vec<(String, Vec<String>)>,
     /// Whether there is a problem in any file.
     is_bad: bool,
@@ -189,8 +187,7 @@ impl Dump<'_> {
     fn dump_txn_index(&mut self) -> anyhow::Result<()> {
         self.base_offset()?;
         let mut index = TxnIndexFile::open(self.path)?;
-        // Kafka's tool prints nothing of an index that cannot be read completely, so this reads all
-        // entries first.
+        // Read all entries first, because Kafka prints nothing of a partly corrupt index.
         for n in 0..index.len() {
             index.entry(n)?;
         }

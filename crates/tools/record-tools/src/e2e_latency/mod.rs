@@ -1,5 +1,4 @@
-//! `kafka-e2e-latency` measures how long a record takes from a producer to a consumer, one record
-//! at a time.
+//! `kafka-e2e-latency` measures producer-to-consumer latency, one record at a time.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: on a terminal and in JSON,
 //! percentiles have decimal places.

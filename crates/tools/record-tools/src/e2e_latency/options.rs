@@ -1,5 +1,4 @@
-//! Defines the arguments of `kafka-e2e-latency`. Users may also give them without names, as the
-//! five or six words of earlier releases.
+//! The arguments of `kafka-e2e-latency`, including the legacy five or six positional ones.
 //!
 //! Source: `EndToEndLatency.EndToEndLatencyCommandOptions`, `EndToEndLatency.convertLegacyArgs`.
 
@@ -41,7 +40,6 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// The test to run.
 pub(super) struct Request {
     pub(super) topic: String,
     pub(super) records: u32,
@@ -59,7 +57,7 @@ pub(super) struct Request {
 /// The values of the arguments, given by name or by position.
 struct Values<'a> {
     options: &'a Options,
-    /// The words, if the arguments were given by position.
+    /// The positional arguments, if the legacy form was used.
     words: Option<&'a [String]>,
 }
 
@@ -162,8 +160,7 @@ impl Request {
             headers: values.size("num-headers")?,
             header_key_size: values.size("record-header-key-size")?,
             header_value_size,
-            // These settings let each record be sent and fetched immediately, without waiting for
-            // others.
+            // These settings disable batching, so each record is sent and fetched at once.
             producer: config(ClientKind::Producer, &[("linger.ms", "0"), ("max.block.ms", &i64::MAX.to_string()), ("acks", acks)])?,
             consumer: config(
                 ClientKind::Consumer,

@@ -1,5 +1,4 @@
-//! `kafka-producer-perf-test` measures how many records per second a producer sends, and how long
-//! each takes.
+//! `kafka-producer-perf-test` measures a producer's throughput and latency.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: the tool counts records that were
 //! not delivered on standard error, and exits with code 1 if there are any. If the cluster or topic
@@ -43,8 +42,7 @@ pub const TOOL: Tool = Tool { name: "kafka-producer-perf-test", parser: Parser::
 
 /// How often to check whether a window is over.
 const TICK: Duration = Duration::from_millis(100);
-/// Sending lets other work of the tool's thread (signals, windows) run after this number of
-/// records, and at the latest after [`NAP`].
+/// The send loop yields for signals and reports after this many records, or after [`NAP`].
 const TURN: u64 = 64;
 const NAP: Duration = Duration::from_millis(20);
 /// The time limit for closing connections after everything is delivered.
@@ -57,7 +55,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     // The main thread creates the records; the runtime's thread compresses and sends the batches.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(test(session, &request, &config));
-    // This does not wait for names that are still being resolved.
+    // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
@@ -69,7 +67,7 @@ struct Failures {
     first: Option<ClientError>,
 }
 
-/// The data that the producer's task collects.
+/// The delivery results that the producer's task collects.
 struct Told {
     report: Mutex<Report>,
     failures: Mutex<Failures>,
@@ -158,7 +156,7 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
         }
     }
     let now = Instant::now();
-    // After an interrupt, records that are still on their way count as not delivered.
+    // After an interrupt, in-flight records count as not delivered.
     producer.close(if is_interrupted { Duration::ZERO } else { CLOSE_WITHIN }).await;
     drop(producer);
     progress.finish();
@@ -201,7 +199,7 @@ struct Source<'a> {
 enum Keys {
     None,
     Letters(Letters),
-    /// The numbers below `range`: drawn by `random`, or else in turn.
+    /// Numbers below `range`: drawn by `random` if set, otherwise sequential.
     Numbers {
         range: u32,
         random: Option<SplittableRandom>,
@@ -269,7 +267,7 @@ impl<'a> Source<'a> {
             }
             Content::Monotonic => Values::Monotonic(String::new()),
         };
-        // The keys have their own seed, so that they do not follow the values.
+        // Keys have their own seed, so that they are not correlated with the values.
         let seed = request.seed.wrapping_add(1);
         let keys = match request.keys {
             KeyContent::None => Keys::None,
@@ -311,8 +309,7 @@ struct Pace {
     started: Instant,
     /// The number of records per second.
     rate: Option<f64>,
-    /// Whether a latency counts from the time when the record was due, or from the time when it was
-    /// sent.
+    /// Whether latency is measured from a record's scheduled time rather than its send time.
     from_due: bool,
 }
 
@@ -321,8 +318,7 @@ impl Pace {
         self.started.elapsed().as_micros() as u64
     }
 
-    /// Waits until a record is due. Returns the time from which its latency counts, in microseconds
-    /// since the beginning of the test.
+    /// Waits until a record is due. Returns its latency origin, in microseconds into the test.
     ///
     /// This blocks the thread, because the runtime's timers are only precise to a millisecond. That
     /// is possible because the thread does nothing else.
@@ -359,8 +355,7 @@ async fn send(
     // The start of the open transaction, and the last time when other work could run.
     let mut transaction = None;
     let mut turn_us = 0;
-    // Records get the time when they are created, and not the time when they were due. The clock is
-    // read only once for each record.
+    // Timestamps are creation times, not scheduled times, and need no extra clock read.
     let start_ms = SystemClock::new().now_ms() - pace.started.elapsed().as_millis() as i64;
     for number in 0..request.records {
         let since_us = pace.due(number).await;

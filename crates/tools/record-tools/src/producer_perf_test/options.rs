@@ -72,7 +72,6 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// The contents of the records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Content {
     /// This number of random letters.
@@ -83,13 +82,12 @@ pub(super) enum Content {
     Monotonic,
 }
 
-/// The keys of the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyContent {
     None,
     /// This number of random letters.
     Letters(usize),
-    /// The numbers below this one, in turn.
+    /// The numbers below this one, in sequence.
     Range(u32),
     /// A number below this one, chosen at random.
     Random(u32),
@@ -116,7 +114,6 @@ impl KeyContent {
     }
 }
 
-/// The test to run.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) topic: String,
@@ -271,7 +268,6 @@ fn payloads(session: &mut Session, path: &str, delimiter: Option<&str>) -> anyho
     Ok(payloads)
 }
 
-/// Returns the producer's configuration.
 fn config(session: &mut Session, options: &Options, wants_transactions: bool) -> anyhow::Result<ClientConfig> {
     let compat = session.compat();
     let mut builder = connect::client_builder(session, options, ClientKind::Producer, ["command-config", "producer.config"])?;

@@ -1,5 +1,4 @@
-//! Counts delivered records and their latencies. The producer's task counts them, and the tool's
-//! task prints them.
+//! Statistics of delivered records, updated by the producer's task and printed by the tool's.
 //!
 //! Invariant: a record is counted once in the total, once in the steady state if it was sent during
 //! that, and in at most one window. Source: `ProducerPerformance.Stats`.
@@ -11,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::latencies::{Latencies, milliseconds, rounded};
 
-/// The data about a record on its way, in the 64 bits that the producer stores for us.
+/// The metadata of an in-flight record, packed into the producer's 64-bit tag.
 ///
 /// From the top: whether the record was sent in the steady state (1 bit), the index of its size (23
 /// bits), and when it was due, in microseconds since the beginning of the test (40 bits). The time
@@ -111,7 +110,6 @@ impl Report {
         }
     }
 
-    /// Ends the warm-up.
     pub(super) fn begin_steady_state(&mut self, now: Instant) {
         self.steady = Some(Tally::new(now));
         self.new_window(now);

@@ -1,4 +1,4 @@
-//! Compiles the text of a filter, or says in one line where it is wrong.
+//! Compiles a jq filter, with one-line errors that give the position.
 
 use jaq_core::compile::Undefined;
 use jaq_core::load::parse::{BinaryOp, Def, Expect, Term};
@@ -14,7 +14,7 @@ use super::reach::{Reach, all_terms};
 
 pub(super) const VARIABLES: [&str; 6] = ["$key", "$headers", "$topic", "$partition", "$offset", "$timestamp"];
 const TEXT_BYTES: usize = 16 << 10;
-/// jaq parses and compiles by recursion, and each byte can open a level.
+/// Stack reserved per byte of a filter: jaq recurses, and each byte can add a nesting level.
 const STACK_PER_BYTE: usize = 32 << 10;
 
 pub(super) struct Compiled {
@@ -82,8 +82,7 @@ fn assigns(term: &Term<&str>) -> bool {
     }
 }
 
-/// Refuses a term for which jaq recurses without evaluating other terms, because the meter would
-/// not see the stack grow.
+/// Rejects terms on which jaq recurses without evaluating, which the stack meter would miss.
 fn check_stack(term: &Term<&str>) -> Result<(), String> {
     match term {
         Term::Path(_, path) if path.0.len() > DEPTH => Err(format!("a path is limited to {DEPTH} parts")),
@@ -103,7 +102,7 @@ fn check_stack(term: &Term<&str>) -> Result<(), String> {
     }
 }
 
-/// Returns the text from a part of it on. The result is empty if the part is from elsewhere.
+/// Returns the suffix of `text` that starts at its subslice `part`, or "" if it is not one.
 fn from_part<'a>(text: &'a str, part: &str) -> &'a str {
     part.as_ptr().addr().checked_sub(text.as_ptr().addr()).and_then(|at| text.get(at..)).unwrap_or_default()
 }

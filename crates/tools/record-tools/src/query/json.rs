@@ -12,18 +12,16 @@ use serde_json::value::RawValue;
 use super::meter::DEPTH;
 use crate::json_tokens::{Tokens, is_json};
 
-/// Longer integers are treated like fractions, because converting them takes quadratic time.
+/// Integers with more digits are treated as decimals, because converting them takes quadratic time.
 const DIGITS: usize = 1000;
 
-/// Why a text gives no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unreadable {
     NotJson,
     TooDeep,
 }
 
-/// Returns the value of a text. If it is an object and `fields` are given, the other members are
-/// checked, but may be left out.
+/// Parses JSON. With `fields`, an object's other members are validated but may be omitted.
 pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, Unreadable> {
     let text = str::from_utf8(bytes).map_err(|_| Unreadable::NotJson)?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
@@ -117,10 +115,9 @@ pub(super) fn string(text: &str) -> Val {
     Val::utf8_str(text.as_bytes().to_vec())
 }
 
-/// Appends a value as JSON on one line. Unlike jaq's own printer, it turns what JSON does not have
-/// into what jq prints for it.
+/// Appends one-line JSON. Unlike jaq's printer, it writes non-JSON values the way jq does.
 pub(super) fn write(value: &Val, out: &mut Vec<u8>) {
-    // A vector takes everything.
+    // Writing to a `Vec` cannot fail.
     match value {
         Val::TStr(bytes) | Val::BStr(bytes) => _ = serde_json::to_writer(out, &String::from_utf8_lossy(bytes)),
         Val::Num(Num::Float(number)) if number.is_nan() => out.extend_from_slice(b"null"),

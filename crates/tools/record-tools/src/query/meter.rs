@@ -11,7 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 pub(super) const DEPTH: usize = 128;
 const STACK_BYTES: usize = 1 << 20;
 
-/// Why a filter was stopped.
+/// The resource limit or event that aborted a filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Excess {
     #[error("it takes too many steps for one record; check for an infinite loop")]
@@ -28,7 +28,7 @@ pub enum Excess {
     Fault,
 }
 
-/// What is left for the current record.
+/// The remaining resource budget for the current record.
 struct Meter {
     steps: Cell<usize>,
     bytes: Cell<usize>,
@@ -77,12 +77,12 @@ pub(super) fn term() {
     });
 }
 
-/// Counts the time for reading so many bytes.
+/// Charges the step budget for reading `bytes` bytes.
 pub(super) fn read(bytes: usize) {
     METER.with(|meter| spend(&meter.steps, 1 + bytes / 128, Excess::Steps));
 }
 
-/// Counts bytes that a filter builds. They are never given back.
+/// Charges the memory budget for an allocation. Freed memory is not credited back.
 pub(super) fn build(bytes: usize) {
     METER.with(|meter| spend(&meter.bytes, bytes, Excess::Memory));
 }

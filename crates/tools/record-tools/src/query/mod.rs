@@ -1,10 +1,9 @@
-//! Conditions on records and choices of their fields, in jq's language, which jaq evaluates.
+//! Filters records and selects their fields with jq expressions, evaluated by jaq.
 //!
-//! A filter's input is the record's value, or `null` for a deletion. The rest of the record is in
+//! A filter's input is the record's value, or `null` for a tombstone. The rest of the record is in
 //! `$key`, `$headers`, `$topic`, `$partition`, `$offset` and `$timestamp`.
 //!
-//! Invariant: a filter reads nothing but its record and the clock, and ends within the limits of
-//! `meter`.
+//! Invariant: a filter reads only its record and the clock, and stays within `meter`'s limits.
 
 mod compile;
 mod json;
@@ -34,7 +33,7 @@ use metered::{Context, Metered};
 use tally::Tally;
 use value::Value;
 
-/// A compiled filter, and what it has met in the records so far.
+/// A compiled jq filter, with diagnostics about the records that it has processed.
 pub struct Query {
     compiled: Compiled,
     /// The only members of a value that the filter can read, if its syntax shows that.
@@ -44,7 +43,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// Compiles a filter for [`Query::test`]. The error is one line that names the place.
+    /// Compiles a filter for [`Query::test`]. The error is one line that gives the position.
     pub fn condition(text: &str) -> Result<Query, String> {
         compile::compile(text, true).map(Query::new)
     }
@@ -99,13 +98,12 @@ impl Query {
         Ok(if has_succeeded { outputs } else { Vec::new() })
     }
 
-    /// Returns the lines that tell the user of records that were left out, of comparisons that are
-    /// probably wrong, and of fields that no record had. Each begins with `name`.
+    /// Returns warnings, prefixed with `name`, on skipped records, mixed types and missing fields.
     pub fn notices(&self, name: &str) -> Vec<String> {
         self.tally.notices(name)
     }
 
-    /// Forgets the records so far, because they will be read again.
+    /// Resets the diagnostics, because the records will be read again.
     pub fn restart(&mut self) {
         self.tally = Tally::new(&self.compiled.reach.paths);
     }

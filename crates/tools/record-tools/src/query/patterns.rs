@@ -18,11 +18,11 @@ use super::value::Value;
 
 /// How many compiled expressions are kept.
 const KEPT: usize = 32;
-/// Compiling an expression counts like reading so many bytes.
+/// The metered cost of compiling a regex, in bytes read.
 const COMPILING: usize = 128 << 10;
 
 thread_local! {
-    /// Each expression with its flags.
+    /// The cache of compiled regexes, keyed by pattern and flags.
     static COMPILED: RefCell<Vec<(String, Rc<Regex>)>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -32,9 +32,9 @@ pub(super) enum Wanted {
     Test,
     /// An array with an array of groups for each match.
     Matches,
-    /// An array of the texts around the matches.
+    /// An array of the substrings around the matches.
     Rest,
-    /// Both in turn.
+    /// The substrings and the matches, interleaved.
     Both,
 }
 
@@ -106,7 +106,7 @@ fn compiled(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
     let regex = match builder.build() {
         Ok(regex) => Rc::new(regex),
         Err(error) => {
-            // The lines before the last one draw the place.
+            // Keep only the error's last line. The others draw a caret under the position.
             let error = error.to_string();
             let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
             return Err(Error::str(format_args!("invalid regular expression: {reason}")));

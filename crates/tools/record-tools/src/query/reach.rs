@@ -1,5 +1,4 @@
-//! Finds out from a filter's syntax which parts of a record it can read, so that only those are
-//! built.
+//! Static analysis of which record fields a filter can read, so that only those are parsed.
 //!
 //! Invariant: unless [`Reach::is_whole`] is set, the record's value is used only by looking up the
 //! first names of [`Reach::paths`] in it. Such a look-up in an object never fails and returns only
@@ -32,7 +31,7 @@ impl Reach {
             Term::Num(_) | Term::Var(_) | Term::Str(..) | Term::Arr(_) | Term::Neg(_) | Term::IfThenElse(_, Some(_)) => {
                 self.add_parts(term)
             }
-            // The right side gets what the left side gives, and a handler gets the error.
+            // Only the first term sees the record: the second gets its output or its error.
             Term::BinOp(first, BinaryOp::Pipe(None), _) | Term::TryCatch(first, _) => self.add(first),
             Term::BinOp(_, BinaryOp::Pipe(Some(Pattern::Var(_))), _) => self.add_parts(term),
             Term::BinOp(_, BinaryOp::Comma | BinaryOp::Alt | BinaryOp::Or | BinaryOp::And | BinaryOp::Math(_) | BinaryOp::Cmp(_), _) => {
@@ -54,11 +53,10 @@ impl Reach {
                 } else {
                     self.add(start);
                 }
-                // What stands between brackets gets the input of the whole path.
+                // Index expressions in brackets are evaluated on the input of the whole path.
                 parts(term).into_iter().skip(1).for_each(|index| self.add(index));
             }
-            // These names are the library's here, because the terms after a definition are never
-            // visited.
+            // These names cannot be shadowed, since terms after a `def` are never visited.
             Term::Call(name, arguments) => match (*name, &arguments[..]) {
                 ("true" | "false" | "null" | "empty" | "now", []) => {}
                 ("has", [name]) => self.add_path(constant(name).into_iter().collect()),

@@ -1,5 +1,4 @@
-//! Counts what has gone wrong with a filter, and finds fields that no record has, so that the user
-//! can be told at the end.
+//! Collects a filter's errors and never-seen fields, for the warnings at the end.
 
 use indicatif::HumanCount;
 use jaq_json::Val;
@@ -8,7 +7,7 @@ use ottla_wire::common::suggest;
 use super::json;
 use crate::to_print::ToPrint;
 
-/// How many records had a problem, and what is told about the first.
+/// How many records had a problem, and a description of the first.
 #[derive(Default)]
 pub(super) struct Problem {
     count: u64,
@@ -23,7 +22,7 @@ impl Problem {
         self.count += 1;
     }
 
-    /// Returns the number and the place of the records, for a sentence.
+    /// Formats the count and the first record's position for a warning.
     fn records(&self) -> Option<String> {
         match self.count {
             0 => None,
@@ -40,7 +39,7 @@ pub(super) struct Tally {
     pub(super) mixed_types: Problem,
     /// The paths of the filter that no record has had so far.
     unseen: Vec<Vec<String>>,
-    /// The first value that was an object. A field that was meant is looked for in it.
+    /// The first value that was an object, used to suggest corrections for misspelt fields.
     sample: Option<Vec<u8>>,
 }
 
@@ -95,7 +94,7 @@ fn follow<'a>(mut value: &'a Val, path: &[String]) -> (usize, &'a Val) {
     (path.len(), value)
 }
 
-/// Returns a path as a filter has it.
+/// Formats a path in jq syntax.
 fn written(path: &[String]) -> String {
     let is_word = |name: &str| {
         name.starts_with(|first: char| !first.is_ascii_digit()) && name.bytes().all(|byte| byte == b'_' || byte.is_ascii_alphanumeric())

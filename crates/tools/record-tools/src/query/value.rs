@@ -1,4 +1,4 @@
-//! jaq's value, wrapped so that each operation is counted before it costs much.
+//! A wrapper for jaq's value that charges each operation to the meter before running it.
 //!
 //! Invariant: no value is larger than the record plus the bytes counted so far, even if its shared
 //! parts are counted each time, and none is deeper than the limit. An operation keeps this by
@@ -17,7 +17,7 @@ use jaq_json::{Num, Rc, Val};
 use super::json;
 use super::meter::{self, DEPTH, Excess};
 
-/// What a value counts for, without its text and its members.
+/// The metered size of a value in bytes, excluding its string data and members.
 const NODE: usize = 32;
 /// The size of the largest product of integers.
 const PRODUCT_BYTES: usize = 4096;
@@ -34,7 +34,7 @@ pub(super) fn take_mixed_types() -> bool {
 #[derive(Clone, Debug)]
 pub(super) struct Value(pub(super) Val);
 
-/// Returns the size of a value with all its members, which may have so many levels.
+/// Returns the deep size of a value, which may be nested at most `levels` deep.
 fn size_within(value: &Val, levels: usize) -> usize {
     let below = || levels.checked_sub(1).unwrap_or_else(|| meter::stop(Excess::Depth));
     NODE + match value {
@@ -54,7 +54,7 @@ pub(super) fn size(value: &Val) -> usize {
     size_within(value, DEPTH)
 }
 
-/// Returns the size of a copy that shares the members.
+/// Returns the size of a shallow copy.
 fn own_size(value: &Val) -> usize {
     match value {
         Val::TStr(bytes) | Val::BStr(bytes) => bytes.len(),
@@ -77,13 +77,13 @@ fn lift(result: ValR<Val>) -> ValR<Value> {
 }
 
 impl Value {
-    /// Returns the value for a place in an array or an object.
+    /// Unwraps the value for insertion into an array or object, charging its size.
     fn into_member(self) -> Val {
         meter::build(size_within(&self.0, DEPTH - 1));
         self.0
     }
 
-    /// Returns the value for a change, which copies it if it is shared.
+    /// Unwraps the value for mutation, which copies it if it is shared.
     fn into_changed(self) -> Val {
         let is_shared = match &self.0 {
             Val::Arr(items) => Rc::strong_count(items) > 1,

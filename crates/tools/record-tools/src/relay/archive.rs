@@ -33,7 +33,7 @@ const PLACE_BYTES: usize = 12;
 #[serde(default)]
 pub(super) struct Head {
     pub(super) version: u32,
-    /// A random word that a file keeps when it is extended.
+    /// A random id, which the file keeps when it is extended.
     pub(super) id: String,
     /// [`Description::key`] of the topic.
     pub(super) source: String,
@@ -63,7 +63,7 @@ struct Entry {
     is_gap: bool,
 }
 
-/// The good part of a file.
+/// The result of scanning the valid prefix of an archive file.
 #[derive(Default)]
 pub(super) struct Scan {
     pub(super) head: Option<Head>,
@@ -107,7 +107,7 @@ impl Scan {
         Ok((scan, Err(flaw)))
     }
 
-    /// Notes a frame of records. Returns `None` if it makes no sense.
+    /// Indexes a frame of records. Returns `None` if it is invalid.
     pub(super) fn add_records(&mut self, content: &[u8], position: u64) -> Option<()> {
         let (partition, rest) = content.split_first_chunk()?;
         let (next, batches) = rest.split_first_chunk()?;
@@ -134,7 +134,7 @@ impl Scan {
         Some(())
     }
 
-    /// Notes a frame that stands for deleted offsets. Returns `None` if it makes no sense.
+    /// Indexes a gap frame, which marks deleted offsets. Returns `None` if it is invalid.
     fn add_gap(&mut self, content: &[u8], position: u64) -> Option<()> {
         let (partition, next) = content.split_first_chunk()?;
         let (partition, next) = (i32::from_be_bytes(*partition), i64::from_be_bytes(next.try_into().ok()?));
@@ -164,7 +164,7 @@ pub struct Archive {
     path: PathBuf,
     file: File,
     index: Vec<Entry>,
-    /// The number of frames that were read or passed over.
+    /// The number of frames that were read or skipped.
     done: usize,
 }
 
@@ -195,7 +195,7 @@ impl Archive {
         self.done = 0;
     }
 
-    /// Returns the next round of these offsets, and takes them off.
+    /// Reads the next round of batches from the `unread` ranges, and advances them.
     pub(super) fn next(&mut self, unread: &mut [Range<i64>]) -> anyhow::Result<Vec<Piece>> {
         let (mut pieces, mut size) = (BTreeMap::<i32, Piece>::new(), 0);
         while let Some(&Entry { partition, next, mut position, is_gap }) = self.index.get(self.done).filter(|_| size < ROUND_BYTES) {

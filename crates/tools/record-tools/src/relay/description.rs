@@ -1,4 +1,4 @@
-//! What a copy knows about a topic besides its records. A file stores it as JSON.
+//! The topic metadata that `ottla copy` transfers. An archive file stores it as JSON.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -50,8 +50,8 @@ pub struct Description {
 }
 
 impl Description {
-    /// Returns a word that only this topic has, and that a file's name may contain. A topic that is
-    /// deleted and created again gets another one, unless the brokers are older than topic ids.
+    /// Returns a unique, file-name-safe id of the topic. A recreated topic gets a new one, unless
+    /// the brokers do not support topic ids.
     pub fn key(&self) -> String {
         let is_plain = self.topic_id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         if is_plain && self.topic_id.len() == 22 {

@@ -27,7 +27,7 @@ pub struct FileSink {
     partial: Option<File>,
     /// The finished file whose records are not in the partial one yet.
     earlier: Option<File>,
-    /// Whether a file that has the name already may lose it.
+    /// Whether an existing file at the target path may be overwritten.
     replaces: bool,
     partitions: BTreeMap<i32, Extent>,
     /// The end of the last frame.
@@ -59,7 +59,7 @@ impl FileSink {
         if let Some(file) = &partial {
             match scan(&partial_path, file)? {
                 (scan, _) if is_ours(&scan) => kept = scan,
-                // A run that ended before it had written the head has left nothing of value.
+                // A partial file without a complete header holds no data, so ignore it.
                 (Scan { head: None, .. }, Err(Flaw::Cut(_))) => {}
                 (Scan { head: Some(_), .. }, _) if overwrites => {}
                 _ => {
@@ -99,7 +99,7 @@ impl FileSink {
     /// Prepares the partial file for the records of `source`.
     pub fn begin(&mut self, source: &Description) -> anyhow::Result<()> {
         if self.partial.is_some() && (self.length == 0 || self.earlier.is_some()) {
-            // Nothing in it is kept, and its owner, mode and links must not pass to the copy.
+            // Recreate the file, so the copy does not inherit its owner, mode or links.
             self.check_name()?;
             fs::remove_file(&self.partial_path).map_err(|error| self.unwritable(error))?;
             self.partial = None;
@@ -164,7 +164,7 @@ impl FileSink {
         }
     }
 
-    /// Writes a round. Returns the number of its records and bytes.
+    /// Writes one round of batches. Returns the number of records and bytes.
     pub(super) fn write(&mut self, pieces: Vec<Piece>) -> anyhow::Result<(u64, u64)> {
         let (mut records, mut bytes) = (0, 0);
         for Piece { partition, batches, next, lost } in pieces {
@@ -183,7 +183,7 @@ impl FileSink {
         Ok((records, bytes))
     }
 
-    /// Writes the trailer, and gives the file its name.
+    /// Writes the trailer, and renames the partial file to its final name.
     pub fn finish(&mut self, source: &Description) -> anyhow::Result<()> {
         let trailer = serde_json::to_vec(&Description { partitions: self.partitions.values().copied().collect(), ..source.clone() })?;
         self.append(TRAILER, &trailer).and_then(|()| self.file()?.sync_all()).map_err(|error| self.unwritable(error))?;

@@ -1,4 +1,4 @@
-//! The frames of which a copy's file and its journal consist.
+//! The checksummed frame format of the archive files and journals of `ottla copy`.
 //!
 //! ```text
 //!   kind u8 | length u32 | CRC of the content u32 | CRC of the header u32 | content
@@ -15,15 +15,14 @@ use anyhow::Context;
 use ottla_cli::exit::Failure;
 
 pub(super) const HEADER_BYTES: usize = 13;
-/// The most that is allocated for a frame before its bytes are there.
+/// The maximum allocation for a frame before its bytes have been read.
 const READ_AHEAD: usize = 16 << 20;
 /// The largest content, because a frame is read whole. It has at most a round or a single batch, and
 /// by default a broker takes no request above 100 MiB.
 const MAX_BYTES: usize = 256 << 20;
 
-/// What is found at a position.
 pub(super) enum Found {
-    /// A kind and its content.
+    /// A valid frame's kind and content.
     Frame(u8, Vec<u8>),
     /// The file ends here.
     End,
@@ -36,7 +35,7 @@ fn header_crc(position: u64, fields: &[u8]) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(&position.to_be_bytes()), fields).to_be_bytes()
 }
 
-/// Reads the frame at `position`, where `file` must stand, and advances the position past a good one.
+/// Reads a frame from `file`, which must be at `position`, and advances past it if it is valid.
 pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<Found> {
     let mut header = Vec::with_capacity(HEADER_BYTES);
     match file.take(HEADER_BYTES as u64).read_to_end(&mut header)? {
@@ -78,8 +77,7 @@ pub(super) fn write(file: &File, position: &mut u64, kind: u8, content: &[u8]) -
     Ok(())
 }
 
-/// Opens a file that only this process may write until it ends. Returns `None` if the file does not
-/// exist and must not be created.
+/// Opens and exclusively locks a file. Returns `None` if it is missing and `creates` is false.
 pub(super) fn open_locked(path: &Path, creates: bool) -> anyhow::Result<Option<File>> {
     let file = match OpenOptions::new().read(true).write(true).create(creates).truncate(false).mode(0o600).open(path) {
         Err(error) if !creates && error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -96,12 +94,11 @@ pub(super) fn is_running() -> Failure {
     Failure::new("another process is making the same copy").advise("wait for it to finish")
 }
 
-/// Returns the directory that contains a file.
 pub(super) fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Makes the name of a file survive a loss of power.
+/// Syncs the parent directory, so that the file's name survives a power loss.
 pub(super) fn sync_name(path: &Path) -> io::Result<()> {
     File::open(directory_of(path))?.sync_all()
 }

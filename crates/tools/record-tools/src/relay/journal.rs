@@ -1,11 +1,10 @@
-//! The journal of a copy into a topic: which of the source's records were sent, and at which offsets
-//! of the target they have arrived.
+//! The journal of a copy into a topic: which source records were sent, and their target offsets.
 //!
 //! It consists of `frames`, and only grows. A frame has [`Notes`] as JSON, of which the last ones
 //! count, or steps. A step is four LEB128 numbers: its kind, a partition, the offsets to skip and a
 //! number of records. A gap in the source costs about four bytes on the disk, and no memory.
 //!
-//! Invariant: only [`Lane::take`] changes a lane, so a journal that is read again gives the same state.
+//! Invariant: only [`Lane::take`] changes a partition's state, so replay is deterministic.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -40,20 +39,18 @@ pub struct Notes {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    /// After `skip` offsets of the source without a record to copy, `count` records are about to be
-    /// sent.
+    /// `count` records are about to be sent, after `skip` source offsets with nothing to copy.
     Send { skip: i64, count: i64 },
-    /// After `skip` offsets of the target that others have written, the next `count` records have
-    /// arrived.
+    /// The next `count` records arrived, after `skip` target offsets written by others.
     Arrive { skip: i64, count: i64 },
     /// The source lacked `count` offsets from `start` on, whose records another file may have. This
     /// does not move the copy.
     Miss { start: i64, count: i64 },
-    /// The records in doubt will not be sent again as they were. The next epoch begins.
+    /// The unconfirmed records will not be resent unchanged, so a new producer epoch begins.
     Abandon,
 }
 
-/// The state of one partition.
+/// The copy progress of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Lane {
     /// The source's offset after everything that was sent.
@@ -80,7 +77,7 @@ impl Lane {
         self.in_doubt.iter().map(|range| range.end - range.start).sum()
     }
 
-    /// Returns the sequence number of the record `ahead` records after the first one in doubt.
+    /// Returns the sequence number `ahead` records after the first unconfirmed one.
     pub(super) fn sequence(&self, ahead: i64) -> i32 {
         ((self.arrived + ahead) & i64::from(i32::MAX)) as i32
     }
@@ -193,7 +190,7 @@ impl Journal {
                         lane.take(step, &mut |offsets, target| arrived(partition, offsets, target)).ok_or_else(damaged)?;
                     }
                 }
-                // Nothing is sent before its frame is synced, so an unfinished frame means nothing.
+                // Records are sent only after their frame is synced, so ignore a torn frame.
                 Found::End | Found::Cut => return Ok(()),
                 // After a loss of power such a frame may also have holes, and be followed by zeros.
                 Found::Damaged if is_blank(&mut file).with_context(unreadable)? => return Ok(()),
@@ -284,7 +281,7 @@ impl Journal {
         for (partition, committed) in groups.values_mut().flatten() {
             waiting.entry(*partition).or_default().push(&mut committed.offset);
         }
-        // The lowest offset is the last, where it can be taken off.
+        // Sort in descending order, so that the lowest offset can be popped.
         waiting.values_mut().for_each(|offsets| offsets.sort_unstable_by(|a, b| b.cmp(a)));
         self.sync()?;
         self.replay(&mut |partition, source, target| {

@@ -6,8 +6,7 @@
 //! (`topic_sink`, which says why no record arrives twice). The [`Journal`] of that copy also
 //! translates offsets. A [`Period`] narrows a source. `docs/tools/copy.md` has the file's format.
 //!
-//! Invariant: a failure takes the same path as a restart after a crash. The sink finds out what it
-//! has, and the source continues there.
+//! Invariant: errors are handled like a crash restart: the source resumes at the sink's position.
 
 pub mod archive;
 mod description;
@@ -40,7 +39,7 @@ const ROUND_BYTES: usize = 8 << 20;
 /// Reads any bytes as a file of `ottla copy`, and packs its batches. The fuzz target calls this.
 pub fn examine(file: &[u8]) {
     let _ = archive::Scan::of(&mut &file[..]);
-    // Changed bytes rarely pass a checksum, so the parts behind the frames get them directly.
+    // Fuzzed bytes rarely pass a checksum, so also feed them to the inner parsers directly.
     let _ = archive::Scan::default().add_records(file, 0);
     let _ = archive::Scan::default().check_trailer(file);
     if let Ok(piece) = select::select(0, &bytes::Bytes::copy_from_slice(file), Vec::new(), 1..i64::MAX) {

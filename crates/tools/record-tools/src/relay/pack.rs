@@ -1,8 +1,7 @@
 //! Turns a source's batches into batches that a broker accepts from a producer.
 //!
-//! A batch stays closed unless it has gaps, its times are not in its records (LogAppendTime), it has
-//! a delete horizon, it is too large for the target, or it is so small that a request for it would
-//! cost more than merging it with its neighbours.
+//! A batch is passed through undecoded, unless it has offset gaps, LogAppendTime or a delete
+//! horizon, is too large for the target, or is small enough to be worth merging.
 
 use std::ops::Range;
 
@@ -15,16 +14,16 @@ use super::select::Piece;
 
 /// A compressed batch below this size is merged with its neighbours.
 const SMALL_BYTES: usize = 4 << 10;
-/// The same for a batch without compression, whose records only need to be moved.
+/// The merge threshold for uncompressed batches, which are cheaper to merge.
 const SMALL_PLAIN_BYTES: usize = 64 << 10;
-/// The most uncompressed bytes in a batch that is built here.
+/// The maximum uncompressed size of a rebuilt batch.
 const BUILT_BYTES: usize = 512 << 10;
 /// By how much a record can grow in another batch, because its offset and time are relative.
 const GROWTH_BYTES: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Packed {
-    /// The batches, still with the source's producer.
+    /// The batches, which still have the source's producer id.
     pub(super) batches: Vec<Vec<u8>>,
     /// The source's offsets of their records, in order.
     pub(super) offsets: Vec<Range<i64>>,
@@ -41,7 +40,7 @@ pub(super) fn extend(ranges: &mut Vec<Range<i64>>, offsets: Range<i64>) {
 }
 
 pub(super) fn pack(piece: &Piece, max_batch_bytes: usize) -> anyhow::Result<Packed> {
-    // Brokers take records that the builder refuses, such as those from before 1970.
+    // Retry unmerged: brokers accept records that the builder rejects, such as pre-1970 ones.
     build(piece, max_batch_bytes, piece.batches.len() > 1).or_else(|_| build(piece, max_batch_bytes, false))
 }
 

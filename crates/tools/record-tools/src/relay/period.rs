@@ -22,8 +22,8 @@ pub struct Period {
 }
 
 impl Period {
-    /// Narrows a source and its description. Returns how many records of the period lie after its
-    /// end, because a later record precedes them. It looks at one round for those.
+    /// Restricts a source and its description to the period. Returns how many of its records are
+    /// cut off by an earlier, newer record, checking only one round past the end.
     pub async fn narrow(&self, source: &mut Source, description: &mut Description) -> anyhow::Result<u64> {
         let whole: Vec<Range<i64>> = description.partitions.iter().map(|extent| extent.start..extent.end).collect();
         let mut narrow = whole.clone();
@@ -52,7 +52,7 @@ impl Period {
     }
 }
 
-/// Returns the offset that a time stands for in each range, which is its end if all records are older.
+/// Returns the first offset at or after `time` in each range, or its end if there is none.
 async fn offsets_at(source: &mut Source, ranges: &[Range<i64>], time: i64) -> anyhow::Result<Vec<i64>> {
     let mut places: Vec<i64> = ranges.iter().map(|range| range.start).collect();
     if let Some(topic) = source.topic() {
@@ -83,7 +83,7 @@ async fn offsets_at(source: &mut Source, ranges: &[Range<i64>], time: i64) -> an
     }
 }
 
-/// Looks at some offsets of a source before the copy, and outlasts the passing errors of a topic.
+/// Reads parts of a source before the copy starts, retrying transient errors.
 struct Reader<'a> {
     source: &'a mut Source,
     patience: Option<Patience>,

@@ -1,4 +1,4 @@
-//! Moves rounds from a source to a sink until the end, and starts again after a failure that may pass.
+//! The copy loop: moves batches from a source to a sink, and retries after transient failures.
 
 use std::cell::Cell;
 
@@ -13,7 +13,6 @@ pub enum Sink<'a> {
     File(&'a mut FileSink),
 }
 
-/// How far a run has come.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     pub records: u64,
@@ -34,7 +33,7 @@ impl Sink<'_> {
 
     /// Writes a round. Adds what has arrived to the tally, even if the rest fails.
     async fn write(&mut self, pieces: Vec<Piece>, tally: &mut Tally) -> anyhow::Result<()> {
-        // This lets the fetch of the next round leave before the work on this one begins.
+        // Yield so that the next fetch is sent before this round is processed.
         tokio::task::yield_now().await;
         let (result, (records, bytes)) = match self {
             Sink::Topic(sink) => (sink.write(pieces).await, sink.take_arrived()),
@@ -56,7 +55,7 @@ pub async fn pump(
 ) -> anyhow::Result<()> {
     let mut tally = Tally { left: source.left_after(&sink.positions()), ..Tally::default() };
     if let Sink::Topic(sink) = &mut sink {
-        // What the plan has found in the target belongs to an earlier run.
+        // Do not count the records that planning found in the target: an earlier run wrote them.
         sink.take_arrived();
     }
     while tally.left > 0 && !stops.get() {

@@ -9,12 +9,11 @@ use bytes::Bytes;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage};
 use ottla_wire::protocol::compression::Compression;
 
-/// A part of a partition.
+/// A consecutive range of batches from one partition.
 #[derive(Debug)]
 pub(super) struct Piece {
     pub(super) partition: i32,
-    /// Batches of magic 2 with their offsets in the source. Their CRCs are verified, and each of
-    /// their records is to be copied.
+    /// The v2 batches to copy in full, with their source offsets and verified CRCs.
     pub(super) batches: Vec<Bytes>,
     /// The offset at which the next piece begins.
     pub(super) next: i64,

@@ -25,15 +25,15 @@ use super::ROUND_BYTES;
 
 /// The last version of Fetch and of Produce that identifies topics by name.
 pub(super) const LAST_BY_NAME: i16 = 12;
-/// The least that a fetch asks of a partition, because the batch at its end is read twice.
+/// The minimum fetch size per partition, because a trailing partial batch is fetched twice.
 const LEAST_FETCH_BYTES: usize = 1 << 20;
 
-/// A failure that is not a client's error, and that another attempt may overcome.
+/// A retriable failure that does not come from the client library.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Again(pub(super) String);
 
-/// The pauses between attempts. It ends when nothing has succeeded for the time limit of a call.
+/// Retry backoff, which gives up when nothing has succeeded for the client's API timeout.
 pub struct Patience {
     admin: Admin,
     /// The time of the first failure in a row, and their number.
@@ -49,7 +49,7 @@ impl Patience {
         self.failing = None;
     }
 
-    /// Waits before the next attempt. Returns the error if there is to be none.
+    /// Waits before the next attempt, or returns the error if it should not be retried.
     pub async fn pause(&mut self, error: anyhow::Error) -> anyhow::Result<()> {
         let may_pass = error.is::<Again>() || error.downcast_ref::<ClientError>().is_some_and(|error| error.recovery().is_retriable());
         let (since, failures) = self.failing.get_or_insert_with(|| (Instant::now(), 0));
@@ -102,7 +102,7 @@ impl Topic {
         if self.id.is_zero() { LAST_BY_NAME } else { i16::MAX }
     }
 
-    /// Returns what each partition has at this place.
+    /// Runs ListOffsets for all partitions.
     pub async fn list(&self, spec: OffsetSpec, isolation: IsolationLevel) -> anyhow::Result<Vec<ListedOffset>> {
         let specs = (0..self.partitions).map(|partition| (self.partition(partition), spec)).collect_map();
         let listed = self.admin.list_offsets(&specs, isolation).await;

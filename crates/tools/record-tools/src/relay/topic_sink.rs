@@ -39,11 +39,11 @@ use super::pack::{extend, pack};
 use super::select::Piece;
 use super::topic::{Again, Topic};
 
-/// The most requests that are on their way to one broker.
+/// The maximum number of in-flight requests per broker.
 const IN_FLIGHT: usize = 32;
 const START_AGAIN: &str = "delete the target, and copy again";
 
-/// What the target takes, and what the user allows.
+/// The target topic's batch size limit, and the user's options for writing to it.
 #[derive(Clone, Copy, Debug)]
 pub struct Writing {
     pub max_batch_bytes: usize,
@@ -60,7 +60,7 @@ pub struct TopicSink {
     writing: Writing,
     /// The partitions that have acknowledged a batch in this attempt.
     acknowledged: BTreeSet<i32>,
-    /// The partitions whose records in doubt cannot be sent again, each with its position then.
+    /// The partitions whose unconfirmed records cannot be resent, each with its position then.
     diverged: BTreeMap<i32, i64>,
     /// A partition to which somebody else has written since the copy last did.
     shared: Option<i32>,
@@ -115,7 +115,7 @@ impl TopicSink {
         if self.journal.has_lane(partition) { Ok(()) } else { self.journal.begin(partition, start) }
     }
 
-    /// Returns the first offsets that `source` has and an earlier run went without, and their partition.
+    /// Returns the first partition and offsets that `source` has but an earlier run skipped.
     pub fn passed_over(&self, source: &Description) -> Option<(i32, Range<i64>)> {
         (0..).zip(&source.partitions).find_map(|(partition, extent)| {
             let gaps = source.gaps.get(&partition).map(Vec::as_slice).unwrap_or_default();
@@ -149,8 +149,7 @@ impl TopicSink {
         std::mem::take(&mut self.arrived)
     }
 
-    /// Finds out from the target which records in doubt have arrived. This changes nothing there, and
-    /// nothing on the disk.
+    /// Reads the target to find out which unconfirmed records have arrived. Writes nothing.
     pub async fn settle(&mut self) -> anyhow::Result<()> {
         self.acknowledged.clear();
         self.topic.refresh().await?;
@@ -171,7 +170,7 @@ impl TopicSink {
         Ok(())
     }
 
-    /// Reads a partition of the target from the last known record on, until nothing is in doubt. It
+    /// Reads a partition of the target from the last known record on, until all are confirmed. It
     /// reads at least one round, because a journal from a backup lacks the copy's latest records.
     async fn search(&mut self, partition: i32, range: &Range<i64>) -> anyhow::Result<()> {
         let name = self.topic.partition(partition);
@@ -217,7 +216,7 @@ impl TopicSink {
     }
 
     /// Notes a batch of this copy that is in the target, after `removed` offsets whose batches are
-    /// gone. Returns the number of records that are no longer in doubt.
+    /// gone. Returns the number of records that this confirms.
     fn found(&mut self, partition: i32, header: &BatchHeader, removed: i64, doubted: i64) -> anyhow::Result<i64> {
         let lane = self.journal.lane(partition);
         let ahead = i64::from(header.base_sequence.wrapping_sub(lane.sequence(0)) & i32::MAX);
@@ -260,7 +259,7 @@ impl TopicSink {
         Ok(())
     }
 
-    /// Numbers the records of a round.
+    /// Assigns producer sequence numbers to the records of a round.
     fn prepare(&mut self, pieces: Vec<Piece>) -> anyhow::Result<Queues> {
         let mut queues = Queues::new();
         for piece in pieces {
@@ -313,7 +312,7 @@ impl TopicSink {
         let timeout_ms = i32::try_from(cluster.request_timeout().as_millis()).unwrap_or(i32::MAX);
         let (mut connections, mut pending) = (BTreeMap::new(), Vec::new());
         for ((leader, turn), (partition_data, headers)) in requests {
-            // Only one connection keeps the requests in order.
+            // Requests stay in order only if they use the same connection.
             if turn == 0 {
                 connections.insert(leader, cluster.connection(leader, Use::General).await?);
             }
@@ -343,7 +342,7 @@ impl TopicSink {
             let (error, place) = (ApiError::new(code, reason), format!("cannot write to {}", self.topic.partition(partition)));
             let advised = |advice: &str| Failure::new(format!("{place}: {error}")).advise(format!("{advice}, and run this again")).into();
             return Err(match code {
-                // A batch that the search could not see yet has this number.
+                // A batch that was not visible during recovery already has this sequence number.
                 ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => Again(format!("{place}: {error}")).into(),
                 // Before Kafka 2.5 a producer that the broker has forgotten must begin with number 0.
                 ErrorCode::UnknownProducerId => {
@@ -364,7 +363,7 @@ impl TopicSink {
         let skip = answer.base_offset - lane.target_end;
         let begins_epoch = lane.epochs > 0 && lane.arrived == 0;
         if skip < 0 || (skip > 0 && (!self.writing.appends || begins_epoch)) {
-            // The search finds out whose records are before this batch.
+            // Recovery will determine which producer wrote the records before this batch.
             return Err(Again(format!("{} has stored a batch at an unexpected offset", self.topic.partition(partition))).into());
         }
         self.acknowledged.insert(partition);

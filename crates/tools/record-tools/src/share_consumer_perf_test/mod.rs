@@ -1,5 +1,4 @@
-//! `kafka-share-consumer-perf-test` measures how many records per second the members of a share
-//! group read.
+//! `kafka-share-consumer-perf-test` measures the throughput of a share group's members.
 //!
 //! Differs from Kafka's tool: it reads until there are enough records or none has arrived for
 //! `--timeout`, while Kafka's tool always stops its consumers after that time. Unless
@@ -251,7 +250,6 @@ async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Vec
     Ok(consumers)
 }
 
-/// A running consumer.
 struct Reader {
     number: usize,
     consumer: Arc<ShareConsumer>,
@@ -261,8 +259,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads until there are enough records, or until none has arrived for too long. Returns what
-    /// this consumer has read.
+    /// Reads until there are enough records or the idle timeout expires. Returns its counts.
     async fn run(self, windows: mpsc::UnboundedSender<Window>) -> anyhow::Result<(usize, Count)> {
         let (mut last_read, mut reported, mut reported_at) = (Instant::now(), Instant::now(), Zoned::now());
         let (mut count, mut before) = (Count::default(), Count::default());

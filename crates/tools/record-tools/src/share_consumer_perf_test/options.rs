@@ -17,8 +17,7 @@ use ottla_java::time::SimpleDateFormat;
 use crate::consumer_perf_test::options::{DATE_FORMAT, REPORTING_INTERVAL_MS, TIMEOUT_MS, one_of};
 
 const CLIENT_ID: &str = "perf-share-consumer-client";
-/// The largest number of consumers. With more, the test would only measure how they slow each other
-/// down.
+/// With more consumers, the test would only measure how they slow each other down.
 const MAX_CONSUMERS: u32 = 1000;
 
 pub(super) fn command() -> Command {
@@ -57,7 +56,6 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// The test to run.
 pub(super) struct Request {
     pub(super) topic: String,
     pub(super) records: u64,

@@ -1,8 +1,8 @@
 //! Gets tokens as Strimzi's `JaasClientOauthLoginCallbackHandler` does.
 //!
-//! Differs: the JAAS text takes precedence over variables, and its credential chooses the grant. A
-//! variable that is meant for another program must not change who logs in. The options about the
-//! content of a token have no bearing, because this client leaves that to the broker.
+//! Differs: the JAAS config overrides environment variables and selects the grant type, so that a
+//! variable meant for another program cannot change the identity. Options about token content are
+//! ignored, because only the broker validates it.
 
 use std::path::PathBuf;
 
@@ -38,7 +38,7 @@ pub(crate) fn is_named(settings: &Settings) -> bool {
 
 /// Returns the source of tokens, and the module with Kafka's names for the SASL extensions.
 pub(crate) fn tokens(settings: &Settings, module: &LoginModule) -> Result<(TokenSource, LoginModule), SettingError> {
-    // Variables would replace what is written under Kafka's names, and send its secret elsewhere.
+    // Environment variables would override Kafka's own properties and could redirect the secret.
     let has_kafkas_names = settings.text(TOKEN_URL).or(retriever::client_id(settings, module)).is_some();
     let options = Options::read(settings, module, &[OF_CLIENT], if has_kafkas_names { Outside::Ignored } else { Outside::Yields })?;
     let written = CREDENTIALS.into_iter().find(|name| module.text(&format!("oauth.{name}")).is_some());

@@ -1,7 +1,7 @@
 //! The `oauth.*` options of Strimzi's handlers. Source: strimzi-kafka-oauth.
 //!
-//! Invariant: an option is obeyed or refused by name, whether it is in the JAAS text, in Java's
-//! options or in a variable such as `OAUTH_CLIENT_ID`.
+//! Invariant: every option is applied or explicitly rejected, whether it comes from the JAAS
+//! config, a system property or a variable such as `OAUTH_CLIENT_ID`.
 
 pub(crate) mod broker;
 pub(crate) mod client;

@@ -1,5 +1,5 @@
-//! Collects Strimzi's options from their three places, and applies those that say how to reach the
-//! issuer. Names are without `oauth.` here.
+//! Reads Strimzi's options from the JAAS config, system properties and the environment, and applies
+//! the HTTP settings among them. Names omit the `oauth.` prefix here.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,26 +10,26 @@ use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{environment, java_properties};
 
-/// The options that both handlers obey.
+/// The options common to the client and the broker handler.
 const COMMON: &str = "client.id username.claim username.prefix fallback.username.claim fallback.username.prefix access.token.is.jwt \
     ssl.truststore.location ssl.truststore.certificates ssl.truststore.password ssl.truststore.type \
     ssl.endpoint.identification.algorithm connect.timeout.seconds read.timeout.seconds http.retries http.retry.pause.millis \
     include.accept.header config.id enable.metrics";
-/// The options of a login. A broker's JAAS text has them too, for its logins to other nodes.
+/// The client options. A broker's JAAS config has them too, for connecting to other nodes.
 pub(super) const OF_CLIENT: &str = "token.endpoint.uri client.secret client.credentials.grant.type access.token access.token.location \
     refresh.token refresh.token.location password.grant.username password.grant.password client.assertion client.assertion.location \
     client.assertion.type scope audience max.token.expiry.seconds";
 pub(super) const OF_BROKER: &str = "jwks.endpoint.uri jwks.refresh.seconds jwks.expiry.seconds jwks.refresh.min.pause.seconds \
     valid.issuer.uri check.issuer check.audience check.access.token.type fail.fast jwks.ignore.key.use \
     force.jsonpath.username.extraction";
-/// The validator's options that ottla cannot obey. They are listed so that their variables are found.
+/// Unsupported validator options, listed so that their environment variables are detected.
 pub(super) const REFUSED: &str = "introspection.endpoint.uri introspection.token.param.name userinfo.endpoint.uri valid.token.type \
     custom.claim.check groups.claim groups.claim.delimiter server.bearer.token server.bearer.token.location \
     validation.skip.type.check tokens.not.jwt";
 
 pub(super) const EXTENSION: &str = "sasl.extension.";
 
-/// What Java's options and variables count for, beside the JAAS text.
+/// The precedence of system properties and environment variables over the JAAS config.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Outside {
     Wins,
@@ -44,7 +44,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    /// Reads the JAAS text, and looks outside it for the common options and for those in `lists`.
+    /// Reads the JAAS options, plus external values of the common options and those in `lists`.
     pub(super) fn read(settings: &Settings, module: &LoginModule, lists: &[&str], outside: Outside) -> Result<Options, SettingError> {
         let mut options = Options { values: BTreeMap::new(), property: settings.name(jaas::PROPERTY) };
         for (name, value) in module.below("oauth.") {
@@ -112,7 +112,7 @@ impl Options {
         let (mut settings, mut module) = (settings.clone(), module.clone());
         for kind in ["connect", "read"] {
             if let Some(seconds) = self.number(&format!("{kind}.timeout.seconds"))? {
-                // Strimzi takes zero for its default, while Kafka's property would never time out.
+                // In Strimzi zero means the default timeout, while in Kafka it means no timeout.
                 let seconds = if seconds == 0 { 60 } else { seconds };
                 settings.set(&format!("sasl.login.{kind}.timeout.ms"), format!("{seconds}000"));
             }

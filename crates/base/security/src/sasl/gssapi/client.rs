@@ -22,7 +22,7 @@ use crate::settings::{SettingError, Settings};
 
 const KINIT_CMD: &str = "sasl.kerberos.kinit.cmd";
 
-/// A client's first connection has five seconds by default.
+/// Shorter than the default timeout of a client's first connection, which is five seconds.
 const KDC_PATIENCE: Duration = Duration::from_secs(4);
 
 /// The tickets of a client, and what it has learnt about its brokers.
@@ -37,7 +37,7 @@ struct State {
     config: Arc<Config>,
     login: Login,
     has_had_ticket: bool,
-    /// The names of the hosts that were given as addresses which the KDC does not know.
+    /// Reverse DNS names of the brokers that were given by an IP address unknown to the KDC.
     names: BTreeMap<String, String>,
     /// The hosts that have accepted the last ticket.
     accepters: BTreeSet<String>,
@@ -52,7 +52,7 @@ pub(crate) fn is_configured(settings: &Settings) -> Result<bool, SettingError> {
 }
 
 impl GssapiClient {
-    /// librdkafka's properties count after `sasl.jaas.config`, and before the JAAS file.
+    /// Precedence: `sasl.jaas.config`, then librdkafka's properties, then the JAAS file.
     pub(crate) fn new(settings: &Settings, context: &JaasContext) -> Result<GssapiClient, SettingError> {
         let is_set = |key| settings.text(key).is_some();
         if is_set(jaas::PROPERTY) || !(context.modules.is_empty() || [KEYTAB, PRINCIPAL, "sasl.password"].into_iter().any(is_set)) {
@@ -105,7 +105,7 @@ impl GssapiClient {
         Ok((Box::new(GssapiExchange { client: Arc::clone(self), host, ticket, was_accepted, stage: Stage::AwaitsProof(initiator) }), token))
     }
 
-    /// Returns the login, which begins again if krb5.conf is followed and has changed.
+    /// Returns the Kerberos login, recreating it if config refresh is on and krb5.conf has changed.
     fn login(&self) -> Login {
         let config = self.options.refreshes_config.then(krb5_conf::load);
         let mut state = self.state();
@@ -120,8 +120,8 @@ impl GssapiClient {
         state.login.clone()
     }
 
-    /// Waits for the KDC only so long that the connection can still name it as the cause. The request
-    /// goes on, so a slow KDC's ticket is there for the next attempt.
+    /// Requests a ticket, timing out before the connection does so that the error can blame the
+    /// KDC. The request continues in the background for the next attempt.
     async fn ticket_in_time(self: &Arc<Self>, login: &Login, host: &str) -> Result<Credential, NoLogin> {
         let (client, own_login, own_host) = (Arc::clone(self), login.clone(), host.to_owned());
         let request = tokio::spawn(async move { client.ticket(&own_login, &own_host).await });
@@ -141,7 +141,7 @@ impl GssapiClient {
             result => return result.map_err(no_login),
         };
         if login.principal().await.is_err() {
-            // As in Java, a client that has worked waits for the next `kinit` or the next keytab.
+            // As in Java, a client that once had a ticket retries until a new `kinit` or keytab.
             return Err(NoLogin { reason: error.to_string(), is_final: !self.state().has_had_ticket });
         }
         self.state().names.remove(host);
@@ -156,7 +156,7 @@ fn no_login(error: ottla_kerberos::Error) -> NoLogin {
     NoLogin { reason: error.to_string(), is_final: !error.is_retriable() }
 }
 
-/// As in Java, the ticket cache counts before the keytab.
+/// As in Java, the ticket cache takes precedence over the keytab.
 fn sources(options: &Options, config: &Config) -> Result<Vec<Source>, SettingError> {
     let principal = options.principal(config)?;
     let mut sources = Vec::new();
@@ -207,7 +207,6 @@ fn check_kinit(settings: &Settings) -> Result<(), SettingError> {
     }
 }
 
-/// One login of a client.
 pub(crate) struct GssapiExchange {
     client: Arc<GssapiClient>,
     host: String,

@@ -1,13 +1,11 @@
-//! Finds the name of a broker that the client knows by its address. Source:
-//! `InetAddress.getHostName`.
+//! Reverse DNS lookup of a broker's IP address. Source: `InetAddress.getHostName`.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// How long a login waits for name servers.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Returns the name of `host` if that is an address, and if the name leads back to it.
+/// Returns the forward-confirmed reverse DNS name of `host`, if that is an IP address.
 pub(super) async fn of_address(host: &str) -> Option<String> {
     let address: IpAddr = host.parse().ok()?;
     let look_up = move || {

@@ -1,5 +1,4 @@
-//! Reads krb5.conf, with what Java's system properties say about it. Source:
-//! `sun.security.krb5.Config`.
+//! Reads krb5.conf, applying Java's system properties. Source: `sun.security.krb5.Config`.
 //!
 //! Differs: a KDC in `java.security.krb5.kdc` may have a port.
 

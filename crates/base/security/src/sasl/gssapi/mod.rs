@@ -15,7 +15,7 @@ pub(super) mod options;
 pub(crate) mod server;
 pub(crate) mod short_namer;
 
-/// A message that offers or chooses no security layer, and therefore a buffer of no bytes.
+/// The SASL message for "no security layer", with a maximum buffer size of zero.
 const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 
 /// Returns whether the other side's offer or choice allows a connection without a security layer.

@@ -1,4 +1,4 @@
-//! Who logs in by Kerberos, and with what: the options of Sun's and IBM's `Krb5LoginModule`, or
+//! The Kerberos principal and credentials, from Sun's or IBM's `Krb5LoginModule` options or
 //! librdkafka's properties. Sources: those modules, `KerberosLogin.getServiceName`.
 //!
 //! Differs: the service is `kafka` unless it is named. A broker needs no `storeKey`. An option that
@@ -23,7 +23,7 @@ pub(super) const ANY_PRINCIPAL: &str = "*";
 
 /// A keytab or a ticket cache.
 pub(super) enum Store {
-    /// The environment or krb5.conf names it.
+    /// The default location, from the environment or krb5.conf.
     Default,
     Named(String),
 }
@@ -59,7 +59,7 @@ impl Options {
         let store = |switch: &str, name: &str| match (is_true(module, switch), module.text(name)) {
             (true, name) => Ok(Some(name.map_or(Store::Default, named))),
             (false, None) => Ok(None),
-            (false, Some(_)) => Err(invalid(format!("{name} counts only with {switch}=true; add that, or remove {name}"))),
+            (false, Some(_)) => Err(invalid(format!("{name} takes effect only with {switch}=true; add that, or remove {name}"))),
         };
         let principal = java_properties::get("sun.security.krb5.principal")?.map(|property| property.value.as_str());
         let options = Options {
@@ -72,7 +72,7 @@ impl Options {
             ..Options::default()
         };
         if is_true(module, "renewTGT") && options.cache.is_none() {
-            return Err(invalid("renewTGT counts only with useTicketCache=true; add that, or remove renewTGT"));
+            return Err(invalid("renewTGT takes effect only with useTicketCache=true; add that, or remove renewTGT"));
         }
         options.unless_empty("useKeyTab=true and keyTab=\"FILE\", or useTicketCache=true")
     }
@@ -139,7 +139,7 @@ pub(crate) fn module<'a>(settings: &Settings, context: &'a JaasContext) -> Resul
     }
 }
 
-/// Returns the principal of a keytab for which none is named.
+/// Returns the keytab's only principal, for use when none is configured.
 pub(super) fn sole_principal(keytab: &Keytab) -> Result<Principal, SettingError> {
     <[Principal; 1]>::try_from(keytab.principals()).map(|[principal]| principal).map_err(|all| {
         let names: Vec<String> = all.iter().map(Principal::to_string).collect();
@@ -167,7 +167,7 @@ fn is_true(module: &LoginModule, key: &str) -> bool {
     module.text(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// Refuses a misspelt form of one of `keys`, without which somebody else might be logged in.
+/// Rejects any of `keys` in the wrong letter case, since ignoring it could change the identity.
 fn check_case(module: &LoginModule, keys: &[&str]) -> Result<(), SettingError> {
     for (given, value) in module.below("") {
         let meant = keys.iter().find(|key| key.eq_ignore_ascii_case(given) && !module.options.contains_key(**key));

@@ -63,7 +63,7 @@ impl GssapiServer {
 
     /// Takes the client's first message.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<Progress, Refusal> {
-        // A client that is told nothing tries again.
+        // Closing the connection without an error message makes the client retry.
         let refusal =
             |error: ottla_kerberos::Error| if error.is_retriable() { Refusal::new("", error.to_string()) } else { refused(error) };
         let (context, proof) = self.acceptor.accept(token).map_err(refusal)?;
@@ -81,7 +81,7 @@ impl GssapiServer {
     }
 }
 
-/// Checks that the next start could set up GSSAPI with the `settings` of `listener`.
+/// Validates the GSSAPI `settings` of `listener`, so that the next restart will not fail.
 pub fn check_gssapi(settings: &Settings, listener: &str) -> Result<(), SettingError> {
     let of_mechanism = settings.of_mechanism(GSSAPI);
     GssapiServer::new(settings, &JaasContext::for_kerberos(&of_mechanism, Some(listener))?, &mut Vec::new())?;

@@ -32,9 +32,9 @@ enum Rule {
 
 #[derive(Debug)]
 struct Translation {
-    /// The rule applies only to principals with so many parts before the realm.
+    /// The rule applies only to principals with this many components before the realm.
     parts: usize,
-    /// Texts, each with the number of the part that follows it. 0 is the realm.
+    /// Literal strings, each with the index of the principal component after it. 0 is the realm.
     format: Vec<(String, Option<usize>)>,
     filter: Option<Regex>,
     substitution: Option<(Regex, Replacement)>,

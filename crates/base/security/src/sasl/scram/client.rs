@@ -14,7 +14,7 @@ use crate::quote::quote;
 use crate::sasl::gs2;
 use crate::secret::Secret;
 
-/// Far more than Kafka stores, and too few for a broker to stall the client with.
+/// Far above Kafka's maximum, but low enough that a malicious broker cannot stall the client.
 const MAX_ITERATIONS: i32 = 100_000;
 
 pub(in crate::sasl) struct ScramClient {

@@ -9,7 +9,7 @@ use subtle::ConstantTimeEq;
 
 use crate::sasl::users::ScramUser;
 
-/// All that follows from a password and a salt. Deriving it is slow by design.
+/// The SCRAM keys derived from a password and a salt. Derivation is slow by design.
 pub(super) struct Keys {
     client_key: hmac::Tag,
     pub(super) user: ScramUser,

@@ -1,7 +1,6 @@
 //! Parses the messages of SCRAM. Source: `ScramMessages`.
 //!
-//! Differs: names may be any UTF-8, and a mandatory extension (`m=`) is refused, both as RFC 5802
-//! has it.
+//! Differs: per RFC 5802, names may be any UTF-8, and a mandatory extension (`m=`) is rejected.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 

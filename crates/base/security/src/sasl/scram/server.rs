@@ -24,14 +24,14 @@ use crate::quote::quote;
 use crate::sasl::step::{Login, Refusal, Step, check_authorization_id};
 use crate::sasl::users::{ScramUser, Users};
 
-/// The key of the made-up salts. All listeners share it, so that they give the same answers.
+/// The key for the fake salts of unknown users. Shared, so that all listeners return the same salt.
 static SALT_KEY: LazyLock<Result<[u8; 32], String>> = LazyLock::new(os_random::bytes);
 
 pub(in crate::sasl) struct ScramServer {
     mechanism: Mechanism,
     token_key: Option<TokenKey>,
-    /// The keys of each token that a client has named. They are derived once, and only for tokens
-    /// that exist, so that strangers cannot keep the broker busy.
+    /// Cached SCRAM keys of delegation tokens. They are derived once, and only for existing tokens,
+    /// so that unauthenticated clients cannot exhaust the broker's CPU.
     token_users: Mutex<HashMap<String, ScramUser>>,
 }
 
@@ -115,8 +115,7 @@ impl ScramServer {
         Ok((user, Login { principal: token.owner, token_authenticated: true, expires_at_ms: Some(token.expires_at_ms) }))
     }
 
-    /// Returns the salt of a token or of an unknown user. It looks like a stored salt, and does not
-    /// change while the process runs.
+    /// Returns a realistic fake salt for a token or unknown user, stable until restart.
     fn made_up_salt(&self, first: &ClientFirst) -> Result<Bytes, String> {
         let hash = sign(self.mechanism, SALT_KEY.as_ref()?, &format!("{},{}", first.is_token, first.user));
         Ok(hash.as_ref().iter().take(26).filter_map(|byte| char::from_digit(u32::from(byte % 32), 32)).collect::<String>().into())

@@ -1,4 +1,4 @@
-//! Stores in every format, and what is said about unusable ones.
+//! Tests of every keystore format, and of the errors for invalid stores.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

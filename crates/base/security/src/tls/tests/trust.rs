@@ -1,4 +1,4 @@
-//! Certificates of every kind of wrong, and the unusual ones that are right.
+//! Tests of invalid certificates, and of unusual but valid ones.
 
 use std::sync::Arc;
 

@@ -143,7 +143,7 @@ impl GroupShard {
         Ok(())
     }
 
-    /// Handles the result of storing a classic member's place in the group.
+    /// Completes a classic member's JoinGroup once its records are committed or have failed.
     pub(in crate::group) fn classic_member_joined(
         &mut self,
         now: Now,
@@ -186,7 +186,7 @@ impl GroupShard {
         if is_other(&request.protocol_type, Some(CONSUMER_PROTOCOL_TYPE))
             || is_other(&request.protocol_name, protocol.map(|p| p.name.as_str()))
         {
-            let message = format!("The protocol of member {} is another.", member.member_id);
+            let message = format!("The protocol of member {} does not match the group's.", member.member_id);
             return Err(GroupError::new(ErrorCode::InconsistentGroupProtocol, message));
         }
         let session_timeout_ms = member.classic.as_ref().map_or(0, |classic| classic.session_timeout_ms);
@@ -231,7 +231,7 @@ impl GroupShard {
             shard.schedule_session(now, &request.group_id, &request.member_id, session_timeout_ms);
             if is_behind {
                 shard.schedule_classic_join(now, &request.group_id, &request.member_id, rebalance_timeout_ms);
-                return Err(GroupError::new(ErrorCode::RebalanceInProgress, "The member is behind the group."));
+                return Err(GroupError::new(ErrorCode::RebalanceInProgress, "The member must rejoin to catch up with the group's rebalance."));
             }
             Ok(())
         };

@@ -16,7 +16,7 @@ use super::{ConsumerGroup, ConsumerGroupMember, PartitionEpochs};
 use crate::group::GroupError;
 use crate::group::modern::{MemberState, TopicPartitions};
 
-/// The facts that determine a member's next step.
+/// The inputs for reconciling a member with its target assignment.
 pub(super) struct Reconciliation<'a> {
     pub(super) group: &'a ConsumerGroup,
     pub(super) target_epoch: i32,
@@ -48,8 +48,7 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Returns whether the member still owns any of these partitions. If it does not report them,
-    /// it counts as the owner.
+    /// Returns whether the member owns any of these partitions; true if it reports nothing.
     fn owns_any(&self, partitions: &PartitionEpochs) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, owned)| {

@@ -68,7 +68,7 @@ fn describe_member(group: &ConsumerGroup, member: &ConsumerGroupMember, topics: 
     }
 }
 
-/// Leaves out deleted topics.
+/// Converts partitions to the response format, omitting deleted topics.
 fn assignment(partitions: &TopicPartitions, topics: &Topics) -> Assignment {
     let topic = |(&topic_id, partitions): (&ottla_wire::common::uuid::Uuid, &BTreeSet<i32>)| {
         Some(ResponseTopicPartitions {

@@ -210,7 +210,7 @@ impl GroupShard {
         let regex = self.update_regexes(update.now, group, old, new, &mut effects.records)?;
         let regex_bumps = match regex {
             RegexUpdate::Unchanged => false,
-            // A new expression of a consumer member increases the epoch once it is resolved.
+            // With the consumer protocol, a new regex bumps the epoch only once resolved.
             RegexUpdate::Updated => update.is_classic,
             RegexUpdate::UpdatedAndResolved => true,
         };
@@ -254,8 +254,7 @@ impl GroupShard {
             && or_default(group.preferred_assignor()) != or_default(group.preferred_assignor_after(old, new))
     }
 
-    /// Returns the member's target assignment with its epoch, after computing a new one if that is
-    /// due.
+    /// Returns the member's target assignment and its epoch, recomputing it if due.
     pub(super) fn update_target_assignment(
         &mut self,
         group: &ConsumerGroup,
@@ -398,8 +397,8 @@ impl GroupShard {
                 effects.records.push(records::target_assignment_metadata(group_id, epoch, 0));
             }
         }
-        // The members' deadlines stay set. If the records do not reach the log, the members still
-        // exist; otherwise the deadlines find no member.
+        // The members' timers stay scheduled. If the write fails, the members still exist;
+        // otherwise the timers are no-ops.
         Ok(())
     }
 
@@ -415,13 +414,13 @@ impl GroupShard {
     pub(in crate::group) fn end_consumer_rebalance(&mut self, now: Now, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
         match self.consumer_group(group_id).ok().and_then(|group| group.member(member_id)) {
             Some(member) if member.member_epoch == member_epoch => {
-                self.fence_consumer_member(now, group_id, member_id, "it has not given up its partitions in time")
+                self.fence_consumer_member(now, group_id, member_id, "it did not revoke its partitions within the rebalance timeout")
             }
             _ => Effects::default(),
         }
     }
 
-    /// Sets the deadlines of the members that replay found.
+    /// Schedules the timeouts of the members that were loaded from the log.
     pub(in crate::group) fn on_consumer_group_loaded(&mut self, now: Now, group_id: &str) {
         let session_timeout_ms = self.consumer_session_timeout_ms(group_id);
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else { return };

@@ -158,7 +158,6 @@ pub(super) fn with_epoch(partitions: &TopicPartitions, epoch: i32) -> PartitionE
     partitions.iter().map(|(&topic, partitions)| (topic, partitions.iter().map(|&partition| (partition, epoch)).collect())).collect()
 }
 
-/// Returns these partitions without their epochs.
 pub(super) fn without_epochs(partitions: &PartitionEpochs) -> TopicPartitions {
     partitions.iter().map(|(&topic, epochs)| (topic, epochs.keys().copied().collect())).collect()
 }

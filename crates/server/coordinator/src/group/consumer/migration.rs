@@ -25,8 +25,7 @@ use crate::group::{
 };
 use crate::timers::Now;
 
-/// A consumer group that was taken out of the shard during an operation, so that both can be used
-/// at the same time.
+/// A consumer group moved out of the shard for one operation, so that both can be borrowed.
 pub(super) struct HeldGroup {
     pub(super) group: Box<ConsumerGroup>,
     origin: Origin,
@@ -77,8 +76,7 @@ impl GroupShard {
         }
     }
 
-    /// Ends the operation on a group from [`GroupShard::hold`]. `done` says that its records will
-    /// be written.
+    /// Releases a group from [`GroupShard::hold`]. `done` means its records will be written.
     pub(super) fn release(&mut self, now: Now, held: HeldGroup, done: bool, effects: &mut Effects) {
         let group_id = held.group.group_id().to_owned();
         match held.origin {
@@ -97,8 +95,7 @@ impl GroupShard {
         }
     }
 
-    /// Responds with an error to all parked JoinGroup and SyncGroup requests, whose members then
-    /// start again.
+    /// Fails all parked JoinGroup and SyncGroup requests, so that their members rejoin.
     fn answer_all_classic_members(&mut self, group_id: &str, error: ErrorCode, effects: &mut Effects) {
         let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else { return };
         for member_id in group.member_ids() {
@@ -130,8 +127,7 @@ impl GroupShard {
         group.are_all_classic_except(gone) && remaining > 0 && self.may_downgrade_to(group, remaining)
     }
 
-    /// Returns whether the group may become a classic one after a classic member has replaced this
-    /// one.
+    /// Returns whether the group may downgrade once a classic member replaces this one.
     pub(super) fn may_downgrade_replacing(&self, group: &ConsumerGroup, replaced: &ConsumerGroupMember) -> bool {
         let members = group.common.members().len();
         !replaced.uses_classic_protocol() && group.classic_members == members - 1 && self.may_downgrade_to(group, members)
@@ -192,8 +188,8 @@ impl GroupShard {
         Ok(conversion)
     }
 
-    /// Handles a classic group that is now in the log. Starts the sessions of its members, and
-    /// restores the facts that its record does not contain.
+    /// Completes a committed downgrade: starts the members' sessions and restores the state that
+    /// the group's record lacks.
     pub(in crate::group) fn converted_to_classic(&mut self, now: Now, conversion: ConversionToClassic) -> Effects {
         let ConversionToClassic { group_id, protocols, rebalance } = conversion;
         if self.classic_group(&group_id).is_none() {
@@ -212,13 +208,12 @@ impl GroupShard {
                 group.renew_session(&member_id, step);
             }
             if rebalance && group.is_in(ClassicGroupState::Stable) {
-                group.prepare_rebalance("the group was a consumer group", step);
+                group.prepare_rebalance("downgrade from a consumer group", step);
             }
         })
     }
 
-    /// Converts an assignment to the consumer protocol, which uses topic names. Leaves out deleted
-    /// topics.
+    /// Converts an assignment to the name-based classic format, omitting deleted topics.
     pub(super) fn protocol_assignment(&self, partitions: &TopicPartitions) -> ConsumerProtocolAssignment {
         let topic = |(&id, partitions): (&ottla_wire::common::uuid::Uuid, &std::collections::BTreeSet<i32>)| {
             Some(TopicPartition {

@@ -128,7 +128,6 @@ impl ConsumerGroup {
         })
     }
 
-    /// Returns the static member of this instance.
     pub(super) fn static_member(&self, instance_id: &str) -> Option<&ConsumerGroupMember> {
         self.member(self.static_members.get(instance_id)?)
     }
@@ -200,8 +199,8 @@ impl ConsumerGroup {
         for (topic, partitions) in member.assigned_partitions.iter().chain(&member.partitions_pending_revocation) {
             let Some(epochs) = self.partition_epochs.get_mut(topic) else { continue };
             for partition in partitions.keys() {
-                // Another member may have it already, because compaction can change the order
-                // between records of different members.
+                // Another member may already own the partition, because compaction can reorder the
+                // records of different members.
                 if epochs.get(partition) == Some(&member.member_epoch) {
                     epochs.remove(partition);
                 }
@@ -244,8 +243,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Returns the subscriptions after `old` was replaced by `new`. For a new member `old` has no
-    /// subscriptions.
+    /// Returns the subscriptions after `new` replaces `old`, which is empty for a new member.
     fn subscribed_topics_after(&self, old: &ConsumerGroupMember, new: &ConsumerGroupMember) -> SubscribedTopics {
         let mut topics = self.common.subscribed_topics_after(Some(old), Some(new));
         if let Some(regex) = old.regex()

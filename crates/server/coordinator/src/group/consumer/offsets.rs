@@ -8,9 +8,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{ConsumerGroup, ConsumerGroupMember};
 
-/// A permission to commit, either for everything or only for partitions that the member has had
-/// since the epoch of its commit. With the second kind, a member that has moved to a newer epoch
-/// meanwhile can still commit safely (KIP-1251).
+/// The partitions that a member may commit offsets for: all, or only those it has owned since the
+/// epoch in its request. The latter lets a member commit safely with a stale epoch (KIP-1251).
 #[derive(Clone, Debug)]
 pub enum CommitPermission {
     Everything,
@@ -61,7 +60,7 @@ impl ConsumerGroup {
         if member_epoch < 0 && self.is_empty() {
             return Ok(CommitPermission::Everything);
         }
-        // Producers that do not name their membership are fenced by their producer epoch.
+        // Producers that send no group metadata are fenced by their producer epoch.
         if is_transactional && member_epoch == -1 && member_id.is_empty() && group_instance_id.is_none() {
             return Ok(CommitPermission::Everything);
         }

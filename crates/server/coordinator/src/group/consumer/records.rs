@@ -151,8 +151,7 @@ pub(in crate::group) fn group_tombstones(group: &ConsumerGroup, replaced: Option
     records.push(group_epoch_tombstone(group_id));
 }
 
-/// Adds the records of a whole group, after other records of the same batch have removed its
-/// predecessor.
+/// Adds all records of a group. The batch must already hold the old group's tombstones.
 pub(super) fn whole_group(group: &ConsumerGroup, records: &mut Vec<GroupRecord>) {
     let group_id = group.group_id();
     let common = group.common();

@@ -48,13 +48,13 @@ pub struct RegexResolution {
     pub now_ms: i64,
 }
 
-/// The effect of a heartbeat on its member's expression.
+/// How a heartbeat changed its member's subscription regex.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RegexUpdate {
     Unchanged,
-    /// Its topics will be known after a resolution.
+    /// The regex changed and still has to be resolved to topics.
     Updated,
-    /// Its topics are already known.
+    /// The regex changed and is already resolved.
     UpdatedAndResolved,
 }
 
@@ -64,8 +64,7 @@ fn compile(regex: &str) -> Result<regex::Regex, regex::Error> {
 }
 
 fn check(regex: &str) -> Result<(), GroupError> {
-    // Compiled alone first, because an expression must not be valid only inside the parentheses
-    // above.
+    // Compile it unwrapped first, to reject a regex that is valid only inside `compile`'s group.
     let alone = regex::RegexBuilder::new(regex).size_limit(SIZE_LIMIT_BYTES).build();
     alone.and_then(|_| compile(regex)).map(drop).map_err(|error| {
         let reason = match &error {
@@ -84,9 +83,9 @@ pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, Resolve
     let resolved = |regex: &String| {
         let topics = match compile(regex) {
             Ok(compiled) => resolution.image.topics.iter().filter(|t| compiled.is_match(&t.name)).map(|t| t.name.clone()).collect(),
-            // Another version may have accepted and written it.
+            // Another broker version may have accepted and stored this regex.
             Err(error) => {
-                tracing::error!(group = resolution.group_id, regex, %error, "regular expression cannot be read, it matches nothing");
+                tracing::error!(group = resolution.group_id, regex, %error, "cannot compile the subscription regex; it matches no topics");
                 BTreeSet::new()
             }
         };
@@ -102,8 +101,7 @@ impl GroupShard {
         self.requested_resolutions.pop()
     }
 
-    /// Checks a member's new expression, and requests a resolution of the group's expressions if
-    /// that is due.
+    /// Validates a member's new regex, and requests a refresh of the group's regexes if due.
     pub(super) fn update_regexes(
         &mut self,
         now: Now,
@@ -134,8 +132,7 @@ impl GroupShard {
         if (!due && group.subscribed_regexes.is_empty()) || self.resolving.contains(group_id) {
             return Ok(update);
         }
-        // All expressions of a group are resolved together, so any of them has the time and the
-        // metadata version.
+        // A group's regexes are resolved together, so all have the same time and version.
         let last = group.resolved_regexes.values().next();
         if last.is_some_and(|last| !now.is_past(last.timestamp_ms, MIN_REFRESH_INTERVAL_MS + 1)) {
             return Ok(update);

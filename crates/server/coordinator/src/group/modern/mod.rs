@@ -46,8 +46,7 @@ pub const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
 /// The member epoch of a static member that leaves temporarily.
 pub const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
 
-/// The progress of a consumer or share group's member towards its target assignment, with the codes
-/// of the records.
+/// The reconciliation state of a consumer or share group member, with its record codes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
     /// The member has all partitions of its epoch.
@@ -86,8 +85,7 @@ pub trait ModernMember: Clone + std::fmt::Debug + PartialEq {
     fn member_id(&self) -> &str;
     fn instance_id(&self) -> Option<&str>;
     fn rack_id(&self) -> Option<&str>;
-    /// Returns the topics that the member names itself. The group knows those of a regular
-    /// expression.
+    /// Returns the topics subscribed to by name. The group tracks regex subscriptions.
     fn subscribed_topic_names(&self) -> &BTreeSet<String>;
     /// Returns whether the member has reached the target assignment of this epoch.
     fn is_reconciled_to(&self, assignment_epoch: i32) -> bool;
@@ -102,8 +100,7 @@ pub struct SubscriptionCount {
     pub by_regex: usize,
 }
 
-/// The topics that a group reads, with the counts of their subscriptions. It never contains a topic
-/// without any.
+/// A group's subscribed topics with their subscription counts, which are never all zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscribedTopics(BTreeMap<String, SubscriptionCount>);
 
@@ -151,8 +148,7 @@ impl SubscribedTopics {
     }
 }
 
-/// Whether all members of a group subscribe to the same topics, for which assignors have a faster
-/// method.
+/// Whether all members subscribe to the same topics, which lets assignors use a fast path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubscriptionType {
     Homogeneous,
@@ -176,8 +172,7 @@ pub struct MetadataRefresh {
     pub group_epoch: i32,
 }
 
-/// The time between two checks of the metadata if nothing changes. Like Kafka, this relies on
-/// notifications of changes.
+/// The metadata refresh interval. As in Kafka, changes trigger a refresh, so it is very long.
 pub const METADATA_REFRESH_INTERVAL_MS: i64 = i32::MAX as i64;
 
 /// The epoch of a new group and of its empty first assignment.
@@ -189,8 +184,7 @@ pub struct ModernGroup<M> {
     group_id: String,
     /// Increases with every change of subscriptions, members or topics.
     pub(super) group_epoch: i32,
-    /// The hash of the subscribed topics' metadata at the last check; see
-    /// [`topics::Topics::group_hash`].
+    /// The last computed [`topics::Topics::group_hash`] of the subscribed topics.
     pub(super) metadata_hash: i64,
     members: BTreeMap<String, M>,
     subscribed_topics: SubscribedTopics,
@@ -248,7 +242,7 @@ impl<M: ModernMember> ModernGroup<M> {
         &self.subscribed_topics
     }
 
-    /// For the topics of regular expressions.
+    /// Used to count the topics that regex subscriptions match.
     pub(super) fn subscribed_topics_mut(&mut self) -> &mut SubscribedTopics {
         &mut self.subscribed_topics
     }
@@ -300,8 +294,7 @@ impl<M: ModernMember> ModernGroup<M> {
         self.target.remove(member_id);
     }
 
-    /// Only removes partitions that still belong to the member, because another one may have them
-    /// already.
+    /// Removes the member's partitions from `inverted`, unless they were already reassigned.
     fn clear_inverted(&mut self, member_id: &str) {
         for (topic, partitions) in self.target.get(member_id).into_iter().flatten() {
             let Some(owners) = self.inverted.get_mut(topic) else { continue };
@@ -330,11 +323,9 @@ impl<M: ModernMember> ModernGroup<M> {
         now_ms >= self.metadata_refresh.deadline_ms || self.group_epoch < self.metadata_refresh.group_epoch
     }
 
-    /// Returns whether a new target assignment is due: the current one belongs to an older epoch,
-    /// and `interval_ms` have passed since the last computation.
+    /// Returns whether the target assignment is for an older epoch and at least `interval_ms` old.
     ///
-    /// Differs: if the clock was set back, Kafka computes none until the clock reaches the old time
-    /// again.
+    /// Differs: if the clock is set back, Kafka assigns nothing until it has caught up.
     pub(super) fn is_target_assignment_due(&self, group_epoch: i32, interval_ms: i64, now: Now) -> bool {
         let may_compute = self.assignment_timestamp_ms == 0 || now.is_past(self.assignment_timestamp_ms, interval_ms);
         self.assignment_epoch < group_epoch && may_compute

@@ -10,7 +10,7 @@ use ottla_wire::common::uuid::Uuid;
 use super::assignor::{GroupSpec, MemberSpec, PartitionAssignor, PartitionAssignorError};
 use super::{ModernGroup, ModernMember, SubscriptionType, TopicPartitions};
 
-/// The input of the computation.
+/// The inputs for computing a group's target assignment.
 pub struct TargetAssignment<'a, M> {
     pub group: &'a ModernGroup<M>,
     pub assignor: &'a dyn PartitionAssignor,
@@ -18,8 +18,7 @@ pub struct TargetAssignment<'a, M> {
     pub image: &'a MetadataImage,
     /// The member as changed by this request, which was not replayed yet.
     pub updated: Option<&'a M>,
-    /// The static member that `updated` replaces. It no longer counts, and `updated` inherits its
-    /// assignment.
+    /// The static member that `updated` replaces, and whose assignment it inherits.
     pub replaced: Option<&'a str>,
     /// The partitions that may be assigned, or `None` for all.
     pub assignable: Option<&'a TopicPartitions>,

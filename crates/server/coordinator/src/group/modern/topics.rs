@@ -164,8 +164,7 @@ mod tests {
 
     #[test]
     fn the_hash_of_a_groups_topics_is_kafkas() {
-        // One Kafka 4.3 wrote this hash, and another one accepted it as unchanged when it loaded
-        // the group.
+        // Kafka 4.3 wrote this hash, and a second Kafka broker loaded it as unchanged.
         let id: Uuid = "NHfjVp5ERsG6-u9JbR2mbQ".parse().expect("an identifier");
         let mut topics = Topics::new(image_with_topics(1, &[("foo", id, 6), ("foobar", Uuid::from_u128(7), 2)]));
         assert_eq!(topics.group_hash(["foo"]), 7_391_232_523_803_044_995);

@@ -35,7 +35,6 @@ fn describe(group: &ShareGroup, topics: &Topics) -> DescribedGroup {
     }
 }
 
-/// Leaves out deleted topics.
 fn describe_member(member: &ShareGroupMember, topics: &Topics) -> Member {
     let assigned = member.assigned_partitions.iter().filter_map(|(&topic_id, partitions)| {
         Some(TopicPartitions {

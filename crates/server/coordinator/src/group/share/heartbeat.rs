@@ -37,7 +37,7 @@ pub fn validate_share_group_heartbeat(request: &ShareGroupHeartbeatRequest) -> R
     }
 }
 
-/// A response, and a request to the share coordinator that it may lead to.
+/// The heartbeat response, and the state initialization to send to the share coordinator, if any.
 type HeartbeatResult = (ShareGroupHeartbeatResponse, Option<StateInitialization>);
 
 impl GroupShard {
@@ -170,8 +170,7 @@ impl GroupShard {
         Ok(((response, initialization), effects))
     }
 
-    /// Returns the member's target assignment with its epoch, after computing a new one if that is
-    /// due.
+    /// Returns the member's target assignment and its epoch, recomputing it if due.
     fn update_share_target(
         &self,
         now: Now,

@@ -23,7 +23,6 @@ pub struct ShareGroupMember {
 }
 
 impl ShareGroupMember {
-    /// Returns a member without any data.
     pub(super) fn new(member_id: &str) -> ShareGroupMember {
         ShareGroupMember {
             member_id: member_id.to_owned(),

@@ -9,12 +9,10 @@
 //!   coordinator.
 //! - `describe` handles ShareGroupDescribe.
 //!
-//! No member has to release a partition before another gets it, so a member reaches its target in
-//! one step.
+//! Partitions need not be revoked first, so a member reaches its target in one step.
 //!
-//! An operation that involves the share coordinator has two steps. The first writes down the
-//! intention and returns a request for the share coordinator ([`StateInitialization`],
-//! [`StateDeletion`]). The second follows its response and writes down the result.
+//! An operation that involves the share coordinator has two steps: record the intent and return a
+//! request for it ([`StateInitialization`], [`StateDeletion`]), then record its result.
 
 mod describe;
 mod heartbeat;

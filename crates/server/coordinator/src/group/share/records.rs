@@ -121,14 +121,12 @@ fn state_partition_metadata_key(group_id: &str) -> ShareGroupStatePartitionMetad
     ShareGroupStatePartitionMetadataKey { group_id: group_id.to_owned(), ..Default::default() }
 }
 
-/// Adds the tombstones of one member.
 pub(super) fn remove_member(group_id: &str, member_id: &str, records: &mut Vec<GroupRecord>) {
     records.push(current_assignment_tombstone(group_id, member_id));
     records.push(target_assignment_tombstone(group_id, member_id));
     records.push(member_metadata_tombstone(group_id, member_id));
 }
 
-/// Adds the tombstones of the whole group.
 pub(in crate::group) fn group_tombstones(group: &ShareGroup, records: &mut Vec<GroupRecord>) {
     let group_id = group.group_id();
     let members = || group.members().map(|member| member.member_id.as_str());

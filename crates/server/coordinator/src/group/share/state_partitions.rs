@@ -19,7 +19,7 @@ use crate::group::{Effects, Group, GroupShard};
 use crate::share::UNINITIALIZED_START_OFFSET;
 use crate::timers::Now;
 
-/// Some partitions of a topic.
+/// A topic's name and the partitions whose share state is initializing or initialized.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InitTopic {
     pub name: String,
@@ -37,7 +37,7 @@ pub struct StatePartitions {
 }
 
 impl StatePartitions {
-    /// Returns the partitions that have a state.
+    /// Returns the partitions whose share state is initialized.
     pub fn initialized_partitions(&self) -> TopicPartitions {
         self.initialized.iter().map(|(&id, topic)| (id, topic.partitions.clone())).collect()
     }
@@ -65,7 +65,7 @@ fn without(topics: &InitTopics, removed: &TopicPartitions) -> InitTopics {
     left
 }
 
-/// A request to the share coordinator for states with this epoch and these start offsets.
+/// A request to the share coordinator to initialize share partitions at these start offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateInitialization {
     pub group_id: String,
@@ -93,8 +93,8 @@ pub struct StateDeletion {
 }
 
 impl ShareGroup {
-    /// Returns where a partition without a state begins. One that was added to a known topic begins
-    /// at 0, so that the group gets the records that were written before it noticed the partition.
+    /// Returns the start offset of a new share partition. A partition added to a known topic starts
+    /// at 0, so that the group gets the records written before it noticed the partition.
     ///
     /// Differs: Kafka also begins at 0 if it only repeats the initialization of a new topic.
     fn first_start_offset(&self, topic_id: Uuid, partition: i32) -> i64 {
@@ -105,8 +105,7 @@ impl ShareGroup {
         if is_added { 0 } else { UNINITIALIZED_START_OFFSET }
     }
 
-    /// Returns whether the group reads topics with initialized partitions that the target
-    /// assignment does not contain.
+    /// Returns whether the target assignment lacks initialized partitions of subscribed topics.
     pub(super) fn is_initialized_assignment_pending(&self) -> bool {
         let Some(state) = &self.state_partitions else { return false };
         let assigned =
@@ -121,13 +120,11 @@ impl GroupShard {
         self.topics.topic_by_id(id).map_or_else(|| "<UNKNOWN>".to_owned(), |topic| topic.name.clone())
     }
 
-    /// Returns the record of a group's share partitions.
     pub(super) fn state_partitions_record(&self, group_id: &str, state: &StatePartitions) -> GroupRecord {
         records::state_partition_metadata(group_id, state, |id| self.topic_name(id))
     }
 
-    /// Returns the states to initialize for a group that reads these topics. A request without a
-    /// response in time is repeated.
+    /// Returns the share partitions of these topics to initialize. Timed-out requests are retried.
     pub(super) fn initialize_subscribed<'a>(
         &mut self,
         now: Now,
@@ -197,8 +194,7 @@ impl GroupShard {
         one_record(self.state_partitions_record(group_id, &state))
     }
 
-    /// Notes that the share coordinator could not initialize these partitions. The next heartbeat
-    /// tries again.
+    /// Records that initializing these share partitions failed. The next heartbeat retries.
     pub fn share_state_not_initialized(&mut self, group_id: &str, partitions: &TopicPartitions) -> Effects {
         let Some(state) = self.share_group(group_id).ok().and_then(|group| group.state_partitions.as_ref()) else {
             return Effects::default();
@@ -222,8 +218,7 @@ impl GroupShard {
         for (&id, topic) in state.initialized.iter().chain(&state.initializing) {
             partitions.entry(id).or_default().extend(&topic.partitions);
         }
-        // This includes interrupted deletions. For deleted topics the share coordinator has deleted
-        // the states itself.
+        // Resume interrupted deletions. The share coordinator cleans up deleted topics itself.
         for (&id, topic) in state.deleting.iter().filter_map(|id| Some((id, self.topics.topic_by_id(*id)?))) {
             partitions.entry(id).or_default().extend(topic.partitions.keys());
         }

@@ -31,7 +31,7 @@ pub struct AssignmentMember {
 /// What a member has reported about its process.
 #[derive(Debug)]
 pub(super) struct Hints<'a> {
-    /// The state on its disk.
+    /// The changelog offsets of the task state on the member's disk.
     pub(super) offsets: Option<&'a OffsetSums>,
     /// Its value for each of the group's rack tags.
     pub(super) racks: Vec<Option<String>>,
@@ -124,8 +124,7 @@ struct Member {
     standby: TaskSets,
 }
 
-/// The number of tasks that a member may get before the others have theirs: the remaining tasks
-/// divided by the members that may still get some.
+/// The per-member task limit: remaining tasks divided by the members that are still below it.
 #[derive(Debug)]
 struct Quota {
     tasks: usize,
@@ -154,8 +153,8 @@ impl Quota {
     }
 }
 
-/// The processes by load, each with its members by number of tasks. It must be rebuilt after tasks
-/// were assigned without it.
+/// Priority queues of processes by load and of their members by task count. Must be rebuilt after
+/// tasks are assigned by other means.
 struct Queue {
     processes: BTreeSet<(Load, usize)>,
     members: HashMap<usize, BTreeSet<(usize, usize)>>,
@@ -235,8 +234,8 @@ impl Assignor {
         }
     }
 
-    /// Returns a test of whether a process may get the next standby of a task: it has no copy, and
-    /// no other process would add more racks.
+    /// Returns a predicate for the processes eligible for a task's next standby: those without a
+    /// copy of it that add the most rack diversity.
     fn may_stand_by<'a>(&'a self, task: &'a TaskId) -> impl Fn(&Process) -> bool + 'a {
         let compared = if self.has_racks { self.processes.as_slice() } else { &[] };
         let (holders, free): (Vec<&Process>, Vec<&Process>) = compared.iter().partition(|process| process.assigned.contains(task));
@@ -304,7 +303,7 @@ impl Assignor {
         Some(())
     }
 
-    /// Returns the number of copies that could not be placed.
+    /// Assigns standby tasks. Returns how many could not be placed.
     fn assign_standby(&mut self, mut tasks: Vec<TaskId>) -> usize {
         let mut rest: Vec<(TaskId, usize)> = Vec::new();
         tasks.shared_sort_by_cached_key(by_partition);
@@ -521,8 +520,7 @@ mod tests {
                 let stateful = task_ids(&topology, true).len();
                 assert_eq!(unplaced, stateful * replicas.saturating_sub(processes - 1), "seed {seed}");
                 current = afterwards(&current, &assignment);
-                // A balance between processes may still lead to moves within them. After that
-                // nothing moves any more.
+                // Balancing processes may still move tasks within one. Then nothing moves.
                 let settled = |current: &BTreeMap<String, AssignmentMember>| {
                     let next = assign(current, &topology, replicas).unwrap_or_else(|| panic!("seed {seed}")).0;
                     (next.values().map(|tasks| tasks.active.clone()).collect::<Vec<_>>(), afterwards(current, &next))

@@ -1,5 +1,5 @@
-//! StreamsGroupDescribe, and the request with which a member adds its topology's description to
-//! that. Source: `StreamsGroup.asDescribedGroup`, `GroupCoordinatorService`.
+//! StreamsGroupDescribe, and the request with which a member uploads its topology description.
+//! Source: `StreamsGroup.asDescribedGroup`, `GroupCoordinatorService`.
 
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
@@ -22,7 +22,7 @@ impl GroupShard {
     }
 }
 
-/// Describes a group as it is committed, with what its members have reported outside the log.
+/// Describes a group's committed state, plus the in-memory state that its members have reported.
 pub fn describe_streams_group(view: &View<'_, GroupShard>, group_id: &str, with_description: bool) -> DescribedGroup {
     described(view.committed, view.latest, group_id, with_description)
 }

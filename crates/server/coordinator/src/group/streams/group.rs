@@ -56,8 +56,8 @@ pub struct StreamsGroup {
     /// The epoch of the topology that is valid for the topics, or -1 if there is none.
     pub(super) validated_topology_epoch: i32,
     pub(super) last_assignment_configs: BTreeMap<String, String>,
-    /// The topology epochs whose descriptions a plug-in of Apache Kafka has stored and refused.
-    /// They are only carried on, for the next coordinator that has this plug-in.
+    /// The topology epochs whose descriptions Apache Kafka's plugin stored and rejected. Unused
+    /// here, but preserved for a later coordinator that has the plugin.
     pub(super) stored_description_epoch: i32,
     pub(super) failed_description_epoch: i32,
     members: BTreeMap<String, StreamsGroupMember>,
@@ -73,13 +73,13 @@ pub struct StreamsGroup {
     pub(super) metadata_deadline: MetadataDeadline,
     pub(super) shutdown_requested_by: Option<String>,
     pub(super) endpoint_information_epoch: i32,
-    /// By member id.
+    /// The reported task offsets, by member id.
     pub(super) task_offsets: BTreeMap<String, TaskOffsets>,
     pub(super) description: Description,
 }
 
-/// The time until which the hash of the topics need not be computed again. It is valid for one
-/// group epoch, so that it has no effect if that epoch could not be written.
+/// When the topics' metadata hash must be recomputed. Tied to a group epoch, so that it has no
+/// effect if writing that epoch failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct MetadataDeadline {
     /// Milliseconds since 1970.
@@ -220,7 +220,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Drops the offsets that came with joins whose records never reached the log.
+    /// Drops the task offsets of non-members, whose join records never reached the log.
     pub(super) fn forget_offsets_of_strangers(&mut self) {
         self.task_offsets.retain(|member_id, _| self.members.contains_key(member_id));
     }
@@ -228,7 +228,7 @@ impl StreamsGroup {
     /// Asks all members to shut down, and remembers the first member that requested it.
     pub(super) fn request_shutdown(&mut self, member_id: &str) {
         self.shutdown_requested_by.get_or_insert_with(|| {
-            tracing::info!(group = self.group_id, member_id, "a member asks for the end of the whole application");
+            tracing::info!(group = self.group_id, member_id, "a member requested the shutdown of the streams application");
             member_id.to_owned()
         });
     }
@@ -261,16 +261,14 @@ impl StreamsGroup {
         }
     }
 
-    /// Returns for each partition that the member's tasks read the epoch since which it has the
-    /// task.
+    /// Returns the assignment epoch of each partition that the member's tasks read.
     fn topic_epochs(&self, member: &StreamsGroupMember) -> BTreeMap<String, BTreeMap<i32, i32>> {
         let tasks = member.pending_revocation.clone().merged(member.assigned.clone()).active;
         let topics = self.topology.iter().flat_map(StreamsTopology::topics_and_subtopologies);
         topics.filter_map(|(topic, subtopology)| Some((topic.to_owned(), tasks.get(subtopology)?.clone()))).collect_map()
     }
 
-    /// Checks whether this member, with this epoch, may read offsets. Tools name neither and are
-    /// allowed.
+    /// Validates the member id and epoch of an OffsetFetch. Admin clients send neither and pass.
     pub(in crate::group) fn validate_offset_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         let Some(member_id) = member_id else {
             return if epoch < 0 { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };

@@ -158,7 +158,7 @@ impl GroupShard {
             (None, Some(_)) => Ok(new()),
             (None, None) => not_found(format!("Streams group {group_id} not found.")),
             (Some(empty @ Group::Classic(_)), Some(records)) if empty.is_empty() => {
-                tracing::info!(group = group_id, "an empty classic group makes room for a streams group");
+                tracing::info!(group = group_id, "replacing an empty classic group with a streams group");
                 group_tombstones(empty, records);
                 Ok(new())
             }
@@ -228,7 +228,7 @@ impl GroupShard {
             _ => {
                 let configured = internal_topics::configure(&topology, &|topic| self.partition_count(topic))?;
                 match &configured.problem {
-                    None => tracing::info!(group = group_id, epoch = topology.epoch, "the topics satisfy the topology"),
+                    None => tracing::info!(group = group_id, epoch = topology.epoch, "all topics required by the streams topology are ready"),
                     Some(problem) => tracing::info!(group = group_id, epoch = topology.epoch, problem = problem.status_detail),
                 }
                 group.configured = Some(configured.clone());
@@ -299,7 +299,7 @@ impl GroupShard {
                 "Streams group member {requester} encountered a fatal error and requested a shutdown for the entire application."
             )));
         }
-        // Java's members of version 0 fail on a status that they do not know.
+        // Java clients that send version 0 fail on an unknown status code.
         if client.api_version >= 1 {
             status.extend(missing_tags(&updated, &assignment_configs));
             response.acceptable_recovery_lag_v1 = self.streams_acceptable_recovery_lag(group_id);
@@ -324,8 +324,7 @@ impl GroupShard {
         self.topics.topic(topic).map(|topic| i32::try_from(topic.partition_count()).unwrap_or(i32::MAX))
     }
 
-    /// Returns the current target assignment, after computing a new one if the group has changed
-    /// and no delay applies.
+    /// Returns the target assignment, recomputed if the group changed and no delay applies.
     #[allow(clippy::too_many_arguments, reason = "they are the group, its next epoch and what goes into the assignment")]
     fn streams_target(
         &self,
@@ -499,13 +498,13 @@ impl GroupShard {
         let epoch = self.streams_group(group_id).ok().and_then(|group| group.members().get(member_id)).map(|member| member.member_epoch);
         match epoch {
             Some(epoch) if epoch == member_epoch => {
-                self.fence_streams_member(group_id, member_id, "it has not given back its tasks in time")
+                self.fence_streams_member(group_id, member_id, "it did not revoke its tasks within the rebalance timeout")
             }
             _ => Effects::default(),
         }
     }
 
-    /// Sets the deadlines of the members that replay found.
+    /// Schedules the timeouts of the members that were loaded from the log.
     pub(in crate::group) fn on_streams_group_loaded(&mut self, now: Now, group_id: &str) {
         let session_timeout_ms = i64::from(self.streams_session_timeout_ms(group_id));
         let Ok(group) = self.streams_group(group_id) else { return };
@@ -616,7 +615,7 @@ fn topology_after(
     match (group.topology(), brought) {
         (None, None) => Err(StreamsError::unknown("neither the group nor the request has a topology")),
         (None, Some((value, topology))) => {
-            tracing::info!(group = group.group_id, epoch = topology.epoch, "the topology of a streams group");
+            tracing::info!(group = group.group_id, epoch = topology.epoch, "initialized the topology of a streams group");
             records.push(records::topology(&group.group_id, value));
             Ok(topology)
         }
@@ -642,8 +641,7 @@ fn check_tasks(configured: &ConfiguredTopology, request: &StreamsGroupHeartbeatR
     Ok(())
 }
 
-/// Computes the target assignment of all members, including `updated`. It is empty while the
-/// topology is not ready.
+/// Computes the target assignment, including `updated`. Empty until the topology is ready.
 fn compute_target(
     group: &StreamsGroup,
     updated: Option<&StreamsGroupMember>,
@@ -670,5 +668,5 @@ fn compute_target(
 pub(super) const NUM_STANDBY_REPLICAS: &str = "num.standby.replicas";
 const RACK_TAGS: &str = "rack.aware.assignment.tags";
 
-/// A status that [`StatusCode`] lacks, because programs may match all its variants.
+/// Not a variant of [`StatusCode`], because adding one would break exhaustive matches by users.
 const MISSING_CLIENT_TAGS: i8 = 6;

@@ -11,7 +11,7 @@ use super::{StreamsError, StreamsGroup, records};
 use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 use crate::group::records::GroupRecord;
 
-/// Returns the sender of a heartbeat that is not its first.
+/// Looks up the existing member that sent the heartbeat.
 pub(super) fn known<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a StreamsGroupMember, StreamsError> {
     let member_id = &request.member_id;
     let Some(instance) = &request.instance_id else { return group.member(member_id) };

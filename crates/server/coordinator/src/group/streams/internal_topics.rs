@@ -17,7 +17,7 @@ use ottla_wire::protocol::messages::streams_group_topology_value::{Subtopology, 
 use super::StreamsError;
 use super::topology::{StreamsTopology, source_topics};
 
-/// The status that members get besides their tasks, with the protocol's codes.
+/// The status codes of a StreamsGroupHeartbeat response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatusCode {
     StaleTopology = 0,
@@ -65,7 +65,7 @@ impl ConfiguredSubtopology {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfiguredTopology {
     pub epoch: i32,
-    /// `None` if the topics do not determine them.
+    /// `None` if the task counts cannot be derived from the existing topics.
     pub subtopologies: Option<BTreeMap<String, ConfiguredSubtopology>>,
     pub topics_to_create: Vec<CreatableTopic>,
     /// Why no tasks can run yet.
@@ -171,14 +171,14 @@ impl Counts<'_> {
     }
 
     fn expect(&self, topic: &str) -> Result<i32, StreamsError> {
-        self.get(topic).ok_or_else(|| StreamsError::unknown("a topic without a number of partitions"))
+        self.get(topic).ok_or_else(|| StreamsError::unknown("the partition count of a topic is unknown"))
     }
 }
 
 /// Returns the sets of topics that must have the same number of partitions, one for each join. The
 /// record refers to them by their index in the subtopology.
 fn copartition_groups(topology: &StreamsTopology) -> Result<Vec<BTreeSet<&str>>, StreamsError> {
-    let out_of_range = || StreamsError::unknown("a copartition group names a topic that is not there");
+    let out_of_range = || StreamsError::unknown("a copartition group refers to an unknown topic");
     let mut groups = Vec::new();
     for subtopology in topology.subtopologies.values() {
         for group in &subtopology.copartition_groups {
@@ -197,8 +197,7 @@ fn copartition_groups(topology: &StreamsTopology) -> Result<Vec<BTreeSet<&str>>,
     Ok(groups)
 }
 
-/// Follows the data flow through the subtopologies until every repartition topic has a number of
-/// partitions.
+/// Propagates partition counts through the subtopologies to every repartition topic.
 fn repartition_counts(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> Option<i32>) -> Result<BTreeMap<String, i32>, StreamsError> {
     let sources = || topology.subtopologies.values().flat_map(|subtopology| &subtopology.repartition_source_topics);
     let mut counts: BTreeMap<String, i32> =
@@ -335,8 +334,7 @@ fn configured_topic(topic: &TopicInfo, decided: &BTreeMap<String, i32>) -> Resul
     })
 }
 
-/// Returns the internal topics that do not exist. Fails if an existing one has a wrong number of
-/// partitions.
+/// Returns the missing internal topics. Fails if an existing one has a wrong partition count.
 fn missing_topics(
     subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
     partitions: &dyn Fn(&str) -> Option<i32>,

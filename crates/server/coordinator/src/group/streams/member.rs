@@ -72,7 +72,7 @@ pub struct StreamsGroupMember {
 }
 
 impl StreamsGroupMember {
-    /// Returns a member without any data.
+    /// Returns a member with default values.
     pub fn new(member_id: &str) -> StreamsGroupMember {
         StreamsGroupMember {
             member_id: member_id.to_owned(),
@@ -101,7 +101,7 @@ impl StreamsGroupMember {
         self.member_id == old.member_id || (self.instance_id.is_some() && self.instance_id == old.instance_id)
     }
 
-    /// Returns whether the two agree in all that an assignor may consider.
+    /// Returns whether both members are equal in every field that an assignor may use.
     pub(super) fn is_placed_like(&self, other: &StreamsGroupMember) -> bool {
         (self.topology_epoch, &self.rack_id, &self.client_tags, &self.process_id)
             == (other.topology_epoch, &other.rack_id, &other.client_tags, &other.process_id)
@@ -118,8 +118,7 @@ impl StreamsGroupMember {
         StreamsGroupMember { state, member_epoch, previous_member_epoch: self.member_epoch, assigned, pending_revocation, ..self.clone() }
     }
 
-    /// Returns the member after its current assignment was removed, as the first part of its
-    /// removal.
+    /// Returns the member without its current assignment, the first step of its removal.
     pub(super) fn without_assignment(&self) -> StreamsGroupMember {
         StreamsGroupMember {
             member_epoch: -1,

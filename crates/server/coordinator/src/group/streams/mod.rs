@@ -6,8 +6,7 @@
 //! topics and its number of tasks), [`assignor`] (the target assignment of a group epoch) and
 //! [`reconcile`] (one member's next step towards it).
 //!
-//! As in Kafka 4.4, a group's topology cannot change, source topics are named and not matched, and
-//! no warm-up tasks are assigned.
+//! As in Kafka 4.4, topology updates, source topic regexes and warm-up tasks are not supported.
 //!
 //! Invariant: only replay changes the durable state of a group. The configured topology, the
 //! endpoints' epoch, the metadata deadline, task offsets, the topology's description and a requested

@@ -36,11 +36,10 @@ pub fn reconcile(
     Ok(match member.state {
         MemberState::Stable if member.member_epoch == target_epoch => member.clone(),
         MemberState::Stable | MemberState::UnreleasedTasks => next(member.member_epoch),
-        // Tasks count as returned when the member's heartbeat lists its tasks without them.
+        // A task counts as revoked once the member's heartbeat no longer lists it.
         MemberState::UnrevokedTasks if still_holds(owned, &member.pending_revocation, &member.assigned) => member.clone(),
         MemberState::UnrevokedTasks => next(member.member_epoch.saturating_add(1)),
-        // A later version of Kafka wrote this state. Only a member without tasks can start again
-        // from it.
+        // A newer Kafka wrote this state. Only a member without tasks can recover from it.
         MemberState::Unknown if owned.is_none_or(|owned| !owned.is_empty()) => {
             return Err(StreamsError::fenced(
                 "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.",
@@ -132,8 +131,7 @@ struct Difference {
 }
 
 impl Difference {
-    /// Gives the tasks that the member has in another role without waiting for its revocations, and
-    /// returns them.
+    /// Assigns and returns the tasks that only change their role, without waiting for revocations.
     fn give_now(&mut self, other_role: &TaskSets) -> TaskSets {
         let converted = take(&mut self.given, other_role);
         ids(&converted).for_each(|task| insert(&mut self.kept, task));

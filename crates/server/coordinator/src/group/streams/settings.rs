@@ -1,5 +1,5 @@
-//! The settings of streams groups that came with Kafka 4.4. They are not fields of
-//! `GroupCoordinatorConfig`, because programs may name all of those. Source: `GroupCoordinatorConfig`.
+//! The streams group settings added in Kafka 4.4. Adding fields to `GroupCoordinatorConfig` would
+//! break users' struct literals, so they are separate. Source: `GroupCoordinatorConfig`.
 
 use ottla_log::metadata::image::ConfigResource;
 
@@ -47,8 +47,8 @@ impl GroupShard {
         own.and_then(|lag| lag.trim().parse().ok()).unwrap_or(self.streams_settings.acceptable_recovery_lag)
     }
 
-    /// Logs the group's configs that an assignment does not follow. A controller of Apache Kafka
-    /// may have accepted an assignor that only its own nodes have.
+    /// Warns about group configs that the assignor ignores. An Apache Kafka controller may have
+    /// accepted an assignor that only Kafka brokers have.
     pub(super) fn warn_of_unused_streams_configs(&self, group_id: &str) {
         for (name, in_effect) in [("streams.assignor.name", assignor::NAME), ("streams.num.warmup.replicas", "0")] {
             let own = self.topics.image().configs.value(&ConfigResource::group(group_id), name);
@@ -58,7 +58,7 @@ impl GroupShard {
         }
     }
 
-    /// Returns the keys of the tags that say where a process runs, joined by commas.
+    /// Returns the comma-separated client tag keys for rack-aware assignment.
     pub(super) fn streams_rack_tags(&self, group_id: &str) -> String {
         match self.topics.image().configs.value(&ConfigResource::group(group_id), "streams.rack.aware.assignment.tags") {
             Some(own) => own.split(',').map(str::trim).collect::<Vec<_>>().join(","),

@@ -17,7 +17,7 @@ use crate::group::config::{Bounded, GroupCoordinatorConfig};
 use crate::group::tests::Harness;
 
 const HISTORIES: u64 = 120;
-/// Many short histories find more than a few long ones.
+/// One in this many random runs is long. Many short runs find more bugs than a few long ones.
 const LONG_EVERY: u64 = 20;
 const STEPS: [usize; 2] = [50, 200];
 
@@ -169,8 +169,7 @@ impl Sim {
         self.group_epoch = epoch;
     }
 
-    /// The coordinator knows all tasks on which a live member works, as long as it accepts the
-    /// member's epoch.
+    /// Invariant: a member with an accepted epoch runs only tasks that the coordinator assigned it.
     fn members_of_the_group_own_only_what_they_were_given(&self, group: &StreamsGroup) {
         for client in &self.clients {
             let Some(member) = group.members().get(&client.id) else { continue };
@@ -188,15 +187,14 @@ impl Sim {
     fn no_two_members_work_on_one_task(&self, group: &StreamsGroup) {
         let mut working = BTreeMap::new();
         for client in &self.clients {
-            // A fenced member learns this with its next heartbeat. Its commits are refused until
-            // then.
+            // A fenced member finds out at its next heartbeat. Its commits fail meanwhile.
             let is_current = group.members().get(&client.id).is_some_and(|member| {
                 client.epoch == member.member_epoch
                     || (client.epoch == member.previous_member_epoch && member.assigned.contains_all(&client.owned))
             });
             for task in ids(&client.owned.active).filter(|_| is_current && client.epoch != 0) {
                 let other = working.insert(task.clone(), &client.id);
-                assert_eq!(other, None, "seed {}: {task:?} is worked on by {} too", self.seed, client.id);
+                assert_eq!(other, None, "seed {}: {task:?} is also active on {}", self.seed, client.id);
             }
         }
     }
@@ -248,8 +246,7 @@ fn no_member_is_ahead_of_its_group(group: &StreamsGroup, seed: u64) {
     }
 }
 
-/// If only heartbeats happen, one member works on each task, and the task has as many copies as
-/// there is room for.
+/// Checks that, without faults, each task gets one active owner and as many standbys as fit.
 fn converges(sim: &mut Sim) {
     let seed = sim.seed;
     if sim.clients.is_empty() {

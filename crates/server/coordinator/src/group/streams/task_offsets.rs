@@ -1,5 +1,5 @@
-//! How far the state on a member's disk has come, as its heartbeats report it. The assignor uses
-//! this to give a task to a member that need not restore it. Source: `MemberTaskOffsets`.
+//! The changelog offsets of each member's local state, from its heartbeats. The assignor uses them
+//! to prefer members that need not restore a task's state. Source: `MemberTaskOffsets`.
 //!
 //! Differs: offsets of subtopologies that the group lacks, and those beyond [`MAX_TASKS`], are
 //! dropped. They never reach the log, so no other limit bounds their memory.

@@ -14,8 +14,7 @@ use ottla_wire::protocol::messages::{
 
 /// Tasks of one kind: subtopology -> partition numbers.
 pub type TaskSets = BTreeMap<String, BTreeSet<i32>>;
-/// Active tasks: subtopology -> partition number -> the assignment epoch since which its member has
-/// it.
+/// Active tasks: subtopology -> partition number -> the epoch in which it was assigned.
 pub type TasksByEpoch = BTreeMap<String, BTreeMap<i32, i32>>;
 
 /// One task.
@@ -25,7 +24,7 @@ pub struct TaskId {
     pub partition: i32,
 }
 
-/// Returns the single tasks in these sets.
+/// Flattens the sets into task ids.
 pub(super) fn ids(tasks: &TaskSets) -> impl Iterator<Item = TaskId> {
     tasks
         .iter()
@@ -158,8 +157,7 @@ impl AssignedTasks {
         self.active.get(subtopology_id)?.get(&partition).copied()
     }
 
-    /// Converts a record's tasks. If the epochs are missing or do not match the partitions, the
-    /// member's epoch is used.
+    /// Converts a record's tasks. Missing or mismatched epochs default to the member's.
     pub(super) fn from_record(
         active: &[current_value::TaskIds],
         standby: &[current_value::TaskIds],

@@ -38,7 +38,7 @@ impl StreamsTopology {
                 subtopology_of.insert(topic.to_owned(), id.clone());
             }
             if subtopologies.insert(id, subtopology).is_some() {
-                return Err(StreamsError::unknown("a subtopology that is there twice"));
+                return Err(StreamsError::unknown("duplicate subtopology id"));
             }
         }
         Ok(StreamsTopology { epoch: value.epoch, subtopologies, subtopology_of })

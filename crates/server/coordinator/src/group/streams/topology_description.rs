@@ -26,7 +26,7 @@ const LONGEST_PAUSE_MS: u64 = 3_600_000;
 /// The memory for one group's description, which is enough for about 10,000 processors.
 const MAX_BYTES: usize = 4 << 20;
 
-/// A group's description, or the time at which to ask for it again.
+/// A group's topology description, or when to request it again.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Description {
     pub(super) stored: Option<TopologyDescription>,
@@ -35,7 +35,7 @@ pub(super) struct Description {
 }
 
 impl Description {
-    /// Returns whether to ask a member now. The pauses grow, because members may never send it.
+    /// Returns whether to request the description now. Backs off, as members may never send it.
     pub(super) fn ask(&mut self, now: Now) -> bool {
         let is_due = self.stored.is_none() && now.monotonic_ms >= self.ask_at_ms;
         if is_due {

@@ -1,8 +1,6 @@
-//! The acknowledged commits of a model test's clients to the group `g`, for comparison with the
-//! coordinator's state.
+//! Tracks the acknowledged commits to group `g` in model tests, to check the coordinator.
 //!
-//! Every commit of a history has a higher offset than all earlier ones, so an offset identifies its
-//! commit.
+//! Each commit in a test run has a higher offset than the last, so the offset identifies it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,9 +25,9 @@ impl Committer {
 pub(in crate::group) struct Acknowledged {
     /// The last acknowledged commit.
     offsets: BTreeMap<Partition, i64>,
-    /// Later commits without a response, which may or may not count.
+    /// Later commits without a response, which may or may not have taken effect.
     unheard: BTreeMap<Partition, BTreeSet<i64>>,
-    /// Commits that count when their producer's transaction is committed.
+    /// Commits that take effect when their producer's transaction commits.
     in_transactions: BTreeMap<i64, Vec<(Partition, i64)>>,
     /// The members that committed for a partition, by epoch or generation.
     committers: BTreeMap<Partition, BTreeMap<i32, Committer>>,
@@ -67,7 +65,7 @@ impl Acknowledged {
         commits.into_iter().filter(|_| commit).for_each(|(partition, offset)| self.counts(partition, offset));
     }
 
-    /// Adopts the offsets of `shard`, which are committed, as the valid ones.
+    /// Takes the committed offsets of `shard` as the new expected state.
     pub(in crate::group) fn settle(&mut self, shard: &GroupShard) {
         for ((topic, partition), _) in std::mem::take(&mut self.unheard) {
             if let Some(found) = shard.offsets().get("g", &topic, partition) {
@@ -88,7 +86,6 @@ impl Acknowledged {
         self.committers.clear();
     }
 
-    /// Notes that a commit was accepted.
     pub(in crate::group) fn accepted(
         &mut self,
         seed: u64,
@@ -117,14 +114,12 @@ impl Acknowledged {
     }
 }
 
-/// Invariant: in each epoch or generation, the commits of only one member are accepted for a
-/// partition.
+/// Invariant: only one member per epoch or generation can commit for a partition.
 fn one_owner_per_partition_and_generation(seed: u64, other: Option<&Committer>, who: &Committer, generation: i32) {
     assert!(other.is_none_or(|other| other.is(who)), "seed {seed}: {who:?} and {other:?} own a partition in generation {generation}");
 }
 
-/// Invariant: once another member has committed in a later generation, no earlier member's commit
-/// is accepted.
+/// Invariant: a member cannot commit once another has committed in a later generation.
 fn who_has_lost_a_partition_commits_nothing(seed: u64, later: Option<(&i32, &Committer)>, who: &Committer, generation: i32) {
     let is_owner = later.is_none_or(|(_, other)| other.is(who));
     assert!(is_owner, "seed {seed}: {who:?} commits in generation {generation} after {later:?}");

@@ -1,4 +1,4 @@
-//! Tests of the requests of tools, and of groups after a restart.
+//! Tests of admin requests, and of groups after a restart.
 
 use super::*;
 
@@ -78,7 +78,7 @@ fn a_stable_group_survives_a_restart() {
         let sync = restarted.send_sync(id, 1, &[]);
         assert_eq!(restarted.synced(sync).assignment, format!("of {id}").as_bytes());
     }
-    // Its members must send a sign of life.
+    // The members' sessions expire unless they send heartbeats.
     restarted.advance(10_000);
     assert_eq!(restarted.state(), ClassicGroupState::Empty);
 }

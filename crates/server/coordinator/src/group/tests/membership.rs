@@ -341,8 +341,7 @@ fn a_loaded_group_over_its_limit_rebalances_down_to_it() {
     assert_eq!(h.state(), ClassicGroupState::PreparingRebalance);
     let waiters: Vec<WaiterId> = ids.iter().map(|id| h.send_join(h.join_request(id))).collect();
     assert_eq!(h.joined(waiters[2]).error_code, ErrorCode::GroupMaxSizeReached.code());
-    // As in Kafka, a refusal does not check whether the others are complete, so they wait for the
-    // deadline.
+    // As in Kafka, a rejection does not end the join phase, so the others await its timeout.
     h.advance(30_000);
     assert_eq!(h.joined(waiters[0]).error_code, 0);
     assert_eq!(h.group().members().count(), 2);

@@ -1,5 +1,4 @@
-//! Tests of groups and offsets, request by request. Many cases come from Kafka's
-//! `GroupMetadataManagerTest`.
+//! Tests of groups and offsets. Many cases come from Kafka's `GroupMetadataManagerTest`.
 
 pub(super) mod acknowledged;
 mod admin;
@@ -72,8 +71,7 @@ pub(super) struct Harness {
     pub(super) log: Vec<(Bytes, Option<Bytes>)>,
     /// The length of the log after each batch.
     pub(super) batch_ends: Vec<usize>,
-    /// For records in a producer's transaction the producer id, and for each end of a transaction
-    /// the next record and its result.
+    /// The producer id of each transactional record, and the log index and result of each marker.
     producers: BTreeMap<usize, i64>,
     transaction_ends: Vec<(usize, i64, bool)>,
     pub(super) answers: HashMap<WaiterId, ParkedResponse>,
@@ -110,7 +108,6 @@ impl Harness {
         ClientContext { client_id: "client".to_owned(), client_host: "/127.0.0.1".to_owned(), api_version: self.api_version }
     }
 
-    /// Sets the cluster's topics.
     pub(super) fn set_topics(&mut self, version: i64, topics: &[(&str, Uuid, i32)]) {
         let old = Arc::clone(self.shard.topics().image());
         let new = image_with_topics(version, topics);
@@ -192,7 +189,7 @@ impl Harness {
         }
     }
 
-    /// Advances the time from deadline to deadline.
+    /// Advances the clock, firing each timer that becomes due.
     pub(super) fn advance(&mut self, ms: u64) {
         let end = self.now.monotonic_ms + ms;
         loop {

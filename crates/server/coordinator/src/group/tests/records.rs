@@ -33,8 +33,7 @@ fn records_are_byte_for_byte_kafkas() {
 
 #[test]
 fn a_group_that_kafka_wrote_is_read_and_written_back_the_same() {
-    // A dynamic member, alone in generation 2 with an empty assignment, and an offset with its
-    // topic's id.
+    // A sole dynamic member in generation 2 with no assignment, and an offset with a topic id.
     let member = "636c2d32346133356262322d383764392d343563302d393662392d623337343061336338313033";
     let group = format!(
         "00030008636f6e73756d657200000002000572616e67650027{member}000001a20818939d000000010027{member}\

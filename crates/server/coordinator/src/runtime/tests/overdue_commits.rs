@@ -1,4 +1,4 @@
-//! What reads see while the high watermark stands still.
+//! Tests of reads while the high watermark is stalled.
 
 use super::*;
 use crate::group::committed::{describe_group, list_groups};

@@ -1,5 +1,4 @@
-//! Prints the columns of the default formatter and the fields of a template, as the formatter's
-//! properties say.
+//! Prints the default formatter's columns and a template's fields, per the formatter properties.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,12 +37,11 @@ pub(crate) struct Columns {
     pub(super) value_deserializer: Option<Deserializer>,
     pub(super) headers_deserializer: Option<Deserializer>,
     time_format: TimeFormat,
-    /// What stands before the id of a schema, if ids are printed.
+    /// The separator before a schema id, if ids are printed.
     pub(super) id_separator: Option<Vec<u8>>,
     pub(super) hides_header_values: bool,
     pub(super) look: Option<Look>,
-    /// With this, as in Kafka, there are never epochs, and a null is printed by deserializing the
-    /// bytes of its literal.
+    /// Mimic Kafka: never print leader epochs, and pass the null literal through the deserializer.
     compat: bool,
 }
 

@@ -1,5 +1,4 @@
-//! What the console consumer checks while it waits for records: whether it has reached the ends, and
-//! whether there are new partitions.
+//! The console consumer's checks while idle: for reached end offsets and for new partitions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,12 +13,11 @@ use crate::console_consumer::waiting::IdleMember;
 
 /// After this time without a record, a search has probably read all that there is.
 const CAUGHT_UP: Duration = Duration::from_secs(2);
-/// How often the positions are checked while an end is near. The last offset may be a transaction's
-/// marker, so there may be no record that shows that the end is reached.
+/// How often to compare positions with the end offsets, as the last offset may be a marker.
 const LOOK: Duration = Duration::from_millis(50);
 /// How often to look for new topics and partitions.
 const DISCOVERY: Duration = Duration::from_secs(30);
-/// How often to ask again for the end of a partition if it is not known.
+/// The retry interval for looking up an unknown end offset.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// After this time, reading ends with an error if only partitions without a leader are left.
 const ELECTION: Duration = Duration::from_secs(10);
@@ -98,8 +96,7 @@ impl Reading<'_> {
         }
     }
 
-    /// Returns how long the next poll may wait for a record, or the reason to end if no record has
-    /// arrived for too long.
+    /// Returns the timeout for the next poll, or ends reading if the idle timeout has expired.
     pub(super) fn longest_wait(&self) -> Result<Duration, End> {
         let mut wait = LONG;
         if let Some(timeout) = self.request.timeout {

@@ -1,5 +1,4 @@
-//! Formats the records that a member of a group has polled, and gives back those that it does not
-//! print.
+//! Formats the records that a group member has polled, and seeks back to unprinted ones.
 
 use std::collections::BTreeSet;
 
@@ -36,8 +35,7 @@ impl Reading<'_> {
             self.unwritten.entry(partition.clone()).or_insert(run[0].offset);
         }
         let end = partition.as_ref().and_then(|partition| self.ends.as_ref()?.get(partition).copied()).unwrap_or(i64::MAX);
-        // A group has one position in a partition, so it must stop at the first record that is too
-        // new to be printed.
+        // A group commits one offset per partition, so stop at the first record past `--to`.
         let too_new = self.request.to.filter(|_| self.request.by_group).and_then(|to| run.iter().find(|record| record.timestamp >= to));
         let end = too_new.map_or(end, |record| record.offset.min(end));
         for (at, record) in run.iter().enumerate() {
@@ -70,8 +68,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Resets each partition's position to the first of these records, so that the group reads them
-    /// again.
+    /// Seeks each partition back to the first of these records, so that the group rereads them.
     fn give_back(&self, records: &[ConsumerRecord]) {
         if !self.request.by_group {
             return;
@@ -80,8 +77,7 @@ impl Reading<'_> {
         for record in records {
             let partition = TopicPartition::new(&*record.topic, record.partition);
             if seen.insert(partition.clone()) {
-                // This fails if the partition now belongs to another member. This consumer will not
-                // commit it then.
+                // This fails for a revoked partition, whose offset is not committed anyway.
                 let _ = self.consumer.seek(&partition, record.offset);
             }
         }

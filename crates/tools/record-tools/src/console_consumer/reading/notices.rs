@@ -21,7 +21,7 @@ use crate::console_consumer::partitions;
 use crate::console_consumer::progress::record_count;
 use crate::console_consumer::transactions::Counts;
 
-/// How often a waiting consumer checks for notices, and how long the screen is empty without one.
+/// How often an idle consumer checks for notices, and the delay before it explains empty output.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -29,7 +29,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Notices {
     /// The positions that the consumer has reset because they were out of range.
     out_of_range: Option<mpsc::Receiver<(TopicPartition, i64)>>,
-    /// Whether a terminal has got neither a record nor the reason for that.
+    /// Whether the terminal has shown neither a record nor an explanation for the empty output.
     pub(super) is_screen_empty: bool,
     /// Whether the group had committed offsets before this member joined, if that is known.
     had_offsets: Option<bool>,
@@ -142,7 +142,7 @@ impl Reading<'_> {
             return;
         }
         let (assigned, mut positions) = (self.consumer.assignment(), BTreeMap::new());
-        // A lag is known only once a position is, so asking for that does not wait.
+        // If the lag is known, so is the position, and querying it does not block.
         for partition in &assigned {
             if self.consumer.current_lag(partition) != Some(0) && !self.reached.contains(partition) {
                 return;

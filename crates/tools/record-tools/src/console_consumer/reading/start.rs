@@ -15,7 +15,7 @@ use crate::console_consumer::options::Start;
 use crate::console_consumer::partitions::{self, Choice, Found, Source};
 use crate::console_consumer::tail::{self, Extent, Sieve};
 
-/// How often to look for a topic if Kafka's tool would wait for it.
+/// The poll interval while waiting for a topic in Kafka compatibility mode.
 const AGAIN: Duration = Duration::from_millis(200);
 
 impl Reading<'_> {
@@ -49,15 +49,14 @@ impl Reading<'_> {
         }
         let all: Vec<TopicPartition> = found.all.into_iter().collect();
         self.consumer.assign(all.iter().cloned());
-        // The consumer looks up the offset of each partition as soon as that partition has a
-        // leader.
+        // The consumer resolves each partition's offset as soon as it has a leader.
         match self.start {
             Start::Earliest => self.consumer.seek_to_beginning(&all)?,
             Start::Latest => self.consumer.seek_to_end(&all)?,
             Start::Time(time) => self.consumer.seek_to_time(&all, time)?,
             Start::Offset(offset) => all.iter().try_for_each(|partition| self.consumer.seek(partition, offset))?,
             Start::AtLeast(offset) => {
-                // The consumer would answer an offset that was deleted by going to the end.
+                // Seeking to a deleted offset would reset the consumer to the end.
                 let firsts = partitions::offsets(self.consumer, &all, OffsetSpec::Earliest).await?.known;
                 let shortened = firsts.iter().filter(|(_, first)| **first > offset).map(|(partition, _)| partition.clone()).collect_set();
                 if !shortened.is_empty() {

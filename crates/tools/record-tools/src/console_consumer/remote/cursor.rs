@@ -11,7 +11,7 @@ use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches};
 
 const READ_SIZE: usize = 1 << 20;
 
-/// Segments without a hole, and the offsets that may be read of them.
+/// A contiguous series of remote segments, and its readable offsets.
 pub(super) struct Run {
     pub(super) history: History,
     pub(super) offsets: Range<i64>,
@@ -24,7 +24,7 @@ pub(super) struct Cursor<'a> {
     segment: usize,
     offsets: Range<i64>,
     only_committed: bool,
-    /// Those of the current segment, once they are loaded.
+    /// The aborted transactions of the current segment, once loaded.
     aborted: Option<Vec<AbortedTxn>>,
     batches: VecDeque<Batch<'a>>,
 }
@@ -32,7 +32,7 @@ pub(super) struct Cursor<'a> {
 pub(super) struct Batch<'a> {
     history: &'a History,
     bytes: Bytes,
-    /// A batch can reach beyond the wanted offsets at both ends.
+    /// The requested offsets. The batch may extend beyond them at both ends.
     wanted: Range<i64>,
 }
 

@@ -39,7 +39,7 @@ pub(super) async fn histories(session: &mut Session, request: &Request, storage:
     session.with_progress("Reading the log starts", storage.without_deleted(histories)).await.map_err(explained)
 }
 
-/// Refuses to guess between topics of one name: the user may be looking for the deleted one.
+/// Fails if several topic ids share the name, because the user may want the deleted topic.
 fn require_one_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
     let mut uploads: BTreeMap<Uuid, i64> = BTreeMap::new();
     for segment in of_topic {

@@ -15,7 +15,7 @@ use super::keys::{self, Key, Motion};
 
 const HISTORY_LINES: usize = 100;
 const UNDO_STEPS: usize = 100;
-/// The bytes beside the cursor in which the end of a character is searched.
+/// How many bytes around the cursor are scanned for a grapheme boundary.
 const CHARACTER_BYTES: usize = 1024;
 
 /// A key that the editor cannot handle by itself.
@@ -56,7 +56,7 @@ pub(super) struct Editor {
     recalled: Option<(usize, Vec<u8>)>,
     /// The text of the search that is in progress.
     search: Option<Vec<u8>>,
-    /// The newest edit last: the range that it wrote, and the text that was there before.
+    /// The undo stack, newest last: the range that each edit wrote, and the text it replaced.
     edits: VecDeque<(Range<usize>, Vec<u8>)>,
 }
 
@@ -187,7 +187,7 @@ impl Editor {
             self.deleted = deleted;
         }
         if self.line.is_empty() && take(&mut self.is_too_long) {
-            // Undoing the deletion would bring back a line that has lost text.
+            // Clear the undo stack, which could otherwise restore a truncated line.
             self.edits.clear();
         }
     }
@@ -227,8 +227,7 @@ impl Editor {
         Typed::Line(line)
     }
 
-    /// Handles a key during a search. Returns false if the key accepts the match, and then has its
-    /// usual meaning.
+    /// Handles a key in history search. Returns false if it ends the search and acts as usual.
     fn continue_search(&mut self, mut query: Vec<u8>, key: Key<'_>) -> bool {
         let mut start = self.next_older().saturating_sub(1);
         match key {
@@ -256,7 +255,7 @@ impl Editor {
     /// Shows the first line from `start` on that contains `text`.
     fn recall(&mut self, start: usize, text: &[u8]) {
         let found = (start..self.history.len()).find(|index| memmem::find(&self.history[*index], text).is_some());
-        // A line that has lost text must not come back as if it were whole.
+        // A truncated line must not be restored later as if it were complete.
         let Some(index) = found.filter(|_| !self.is_too_long) else { return };
         let shown = self.replace_line(self.history[index].clone());
         self.recalled = Some((index, self.recalled.take().map_or(shown, |(_, typed)| typed)));
@@ -296,7 +295,7 @@ impl Editor {
     }
 }
 
-/// Returns text that a terminal shows as it is.
+/// Makes text safe to print on a terminal.
 pub(super) fn displayed(text: &[u8]) -> String {
     printable(&String::from_utf8_lossy(text).replace('\t', "    "))
 }

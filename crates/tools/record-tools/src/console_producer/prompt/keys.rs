@@ -5,7 +5,7 @@ const DELETE: u8 = 0x7f;
 pub(super) const CTRL_D: u8 = 0x04;
 const CTRL_U: u8 = 0x15;
 
-/// The most bytes between `ESC [` and the last byte of a key's sequence.
+/// The maximum number of bytes between `ESC [` and the last byte of a key's sequence.
 const MAX_PARAMETERS: usize = 16;
 
 /// Where the cursor moves, or up to where text is deleted.
@@ -23,7 +23,7 @@ pub(super) enum Motion {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Key<'a> {
-    /// It may begin or end inside a character, and need not be UTF-8.
+    /// Typed bytes, which may split a character and need not be UTF-8.
     Text(&'a [u8]),
     Enter,
     Move(Motion),

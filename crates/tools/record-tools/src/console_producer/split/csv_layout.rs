@@ -13,7 +13,7 @@ const SEPARATORS: [u8; 4] = *b",;\t|";
 /// How many non-empty lines are examined.
 const SAMPLE_LINES: usize = 20;
 
-/// What the user has specified instead of leaving it to detection.
+/// The user's overrides for CSV layout detection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
     pub(super) separator: Option<u8>,
@@ -25,7 +25,7 @@ pub(super) struct Layout {
     pub(super) separator: u8,
     /// The number of non-blank rows above the header.
     pub(super) title_rows: usize,
-    /// Whether the first of them could as well be the header.
+    /// Whether the first title row could also be the header.
     is_ambiguous: bool,
 }
 
@@ -37,8 +37,7 @@ pub(super) fn filled_cells(row: &ByteRecord) -> usize {
     row.iter().filter(|cell| !cell.trim_ascii().is_empty()).count()
 }
 
-/// Consumes Excel's `sep=` line and the lines before `--header-line`, and returns the layout of the
-/// rest.
+/// Skips Excel's `sep=` line and the lines before `--header-line`, and detects the layout.
 pub(super) fn detect(stream: &mut Stream, settings: Settings, key_field: Option<&str>) -> anyhow::Result<Layout> {
     stream.peek("\"sep=;\"".len())?;
     let (declared, length) = match *stream.pending() {

@@ -82,7 +82,7 @@ impl Rows<'_> {
             if self.parsed.as_slice().contains(&0) {
                 bail!("line {line} contains a NUL byte, so it is not text; save the file as CSV in UTF-8");
             }
-            // This warns of a legacy encoding.
+            // Called only to emit the warning about non-UTF-8 input.
             stream.text(length);
             let mut raw = &stream.pending()[..length];
             cells.clear();

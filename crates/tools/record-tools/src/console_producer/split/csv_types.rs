@@ -12,7 +12,7 @@ use crate::record_json::write_text;
 /// How many branches and references of a field's type are followed. References can form a cycle.
 const MAX_STEPS: usize = 256;
 
-/// The value schema, as far as it gives types to columns.
+/// The column types that the value schema prescribes.
 pub(super) enum FieldTypes {
     Strings,
     /// Protobuf's JSON accepts a string for every scalar type.

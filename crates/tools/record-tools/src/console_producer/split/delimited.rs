@@ -15,7 +15,7 @@ use crate::readable;
 pub(super) struct Delimiter {
     pattern: Regex,
     longest_match: usize,
-    /// A delimiter such as NUL suggests binary records, in which every byte counts.
+    /// False for a delimiter such as NUL, which suggests binary records that must not be altered.
     is_text: bool,
 }
 

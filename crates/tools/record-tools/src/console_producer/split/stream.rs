@@ -9,7 +9,7 @@ use std::io::{self, Read};
 use ottla_wire::common::text;
 use tokio::sync::mpsc;
 
-/// The number of bytes in one read, and roughly the most in one batch.
+/// The size of one read, and the approximate maximum size of a batch, in bytes.
 const CHUNK: usize = 64 << 10;
 
 pub(crate) enum Item {

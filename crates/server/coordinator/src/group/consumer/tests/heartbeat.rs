@@ -1,5 +1,4 @@
-//! Tests of heartbeats in a consumer group: joining, reconciliation, fencing, static members,
-//! regular expressions.
+//! Tests of consumer group heartbeats: joins, reconciliation, fencing, static members, regexes.
 
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -227,7 +226,7 @@ fn a_topic_that_grows_or_goes_changes_the_assignment() {
     assert_eq!(count(&h.settle(&["a"])["a"].1), 11);
     h.set_topics(3, &[("foo", FOO, 8)]);
     assert_eq!(count(&h.settle(&["a"])["a"].1), 8);
-    // The same topics again are not a change.
+    // A metadata update with unchanged topics does not bump the epoch.
     let epoch = h.consumer_group().common().group_epoch();
     h.set_topics(4, &[("foo", FOO, 8), ("other", Uuid::from_u128(5), 1)]);
     h.settle(&["a"]);

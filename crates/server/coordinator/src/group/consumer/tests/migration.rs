@@ -1,5 +1,4 @@
-//! Tests of groups that change their protocol while they have members: classic to consumer and
-//! back.
+//! Tests of online migration between classic and consumer groups.
 
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;

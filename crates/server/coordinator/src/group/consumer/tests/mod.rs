@@ -1,5 +1,4 @@
-//! Tests of consumer groups, heartbeat by heartbeat. Many cases come from Kafka's
-//! `GroupMetadataManagerTest`.
+//! Tests of consumer groups. Many cases come from Kafka's `GroupMetadataManagerTest`.
 
 mod heartbeat;
 mod invariants;

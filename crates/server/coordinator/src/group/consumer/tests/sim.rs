@@ -20,8 +20,8 @@ use crate::runtime::Shard;
 
 const TOPICS: [&str; 4] = ["t0", "t1", "t2", "t3"];
 const HISTORIES: u64 = 1_000;
-/// Many short histories find more than a few long ones. One in this many is long, and its group
-/// must come to rest.
+/// One in this many random runs is long and must converge. The others are short, because many short
+/// runs find more bugs.
 const LONG_EVERY: u64 = 100;
 const STEPS: [usize; 2] = [16, 80];
 /// The producers with offset commits in their transactions.
@@ -34,7 +34,6 @@ enum Protocol {
     Classic,
 }
 
-/// The current activity of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Doing {
     Nothing,
@@ -76,12 +75,12 @@ struct Sim {
     resolutions: Vec<RegexResolution>,
     is_calm: bool,
     steps: usize,
-    /// The log is not committed from here on, and no response is sent.
+    /// The log index from which records are uncommitted, so their responses are withheld.
     uncommitted_from: Option<usize>,
     seen: Seen,
 }
 
-/// Counts the important events.
+/// Event counts that show which cases the random runs covered.
 #[derive(Debug, Default)]
 struct Seen {
     consumer: usize,
@@ -237,7 +236,7 @@ impl Sim {
         }
     }
 
-    /// Ends crashes, topic changes and lost responses. The group must then come to rest.
+    /// Stops injecting crashes, topic changes and lost responses. The group must then converge.
     fn calm_down(&mut self) {
         self.is_calm = true;
         self.commit_the_log();
@@ -295,8 +294,7 @@ impl Sim {
                 _ => {}
             }
         }
-        // The client releases partitions before it takes new ones. It may or may not send a
-        // heartbeat in between.
+        // The client revokes partitions before it takes new ones, maybe with a heartbeat between.
         if let Some(told) = self.clients[at].told.clone() {
             let client = &mut self.clients[at];
             let gives_up = client.owned.iter().any(|(topic, owned)| !told.get(topic).is_some_and(|told| owned.is_subset(told)));
@@ -334,8 +332,8 @@ impl Sim {
             self.resolutions.push(resolution);
         }
         if self.apply_or_fail(effects) || self.uncommitted_from.is_some() || (!self.is_calm && self.random.one_in(15)) {
-            // The client gets no response, or COORDINATOR_NOT_AVAILABLE. Its next heartbeat
-            // contains everything, so that the response does so too.
+            // The client gets no response, or COORDINATOR_NOT_AVAILABLE. It sends a full heartbeat
+            // next, to get a full response.
             self.clients[at].subscription_changed = true;
             return;
         }
@@ -491,8 +489,7 @@ impl Sim {
         };
         let effects = self.h.shard.sync_group(self.h.now, request, waiter);
         self.h.apply(effects);
-        // If the leader has not sent the assignment yet, the client does not wait for the response
-        // and asks again.
+        // If the leader has not sent the assignment yet, the client retries instead of waiting.
         match self.h.answers.remove(&waiter) {
             Some(ParkedResponse::Sync(response)) if self.uncommitted_from.is_none() => self.synced(at, &response),
             _ => {}
@@ -741,8 +738,7 @@ impl Sim {
         self.acknowledged.committed_offsets_never_go_back(&self.h.shard, self.seed);
     }
 
-    /// Checks the clients that are members in their current epoch. The others will learn that they
-    /// are not.
+    /// Checks only clients with a current member epoch. The others are about to be fenced.
     fn no_two_clients_own_a_partition(&self) {
         let mut owners: BTreeMap<(Uuid, i32), &str> = BTreeMap::new();
         for client in self.clients.iter().filter(|client| client.doing == Doing::Working && !client.has_crashed) {
@@ -828,7 +824,7 @@ fn histories_of_both_protocols_keep_every_invariant_and_come_to_rest() {
         }
         seen.add(&sim.seen);
     });
-    // The histories are only meaningful if everything happens in them.
+    // Check that the random runs covered every kind of event.
     let is_rich = seen.consumer.min(seen.classic).min(seen.mixed) > 2_000
         && seen.restarts > 300
         && seen.losses > 20

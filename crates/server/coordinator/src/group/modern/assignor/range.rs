@@ -13,7 +13,7 @@ use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, TopicPartition
 #[derive(Debug)]
 pub struct RangeAssignor;
 
-/// The division of a topic's partitions.
+/// Splits a topic's partitions into one contiguous range per subscriber.
 struct Ranges {
     partitions: i32,
     subscribers: i32,
@@ -52,8 +52,7 @@ impl PartitionAssignor for RangeAssignor {
                 }
             }
         }
-        // Static members come first, sorted by instance, so that a restart with another member id
-        // changes nothing.
+        // Sort static members first, by instance id, so that a restart changes nothing.
         let mut members: Vec<_> = group.members.iter().collect();
         members.shared_sort_by_key(|(id, member)| (member.instance_id.is_none(), member.instance_id.as_ref().unwrap_or(id)));
         let mut assignment = BTreeMap::new();

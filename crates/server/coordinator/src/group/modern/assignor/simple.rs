@@ -65,7 +65,7 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
         return;
     }
     let sharing = members.len().div_ceil(targets.len());
-    // Together the members have every partition `sharing` times. The remainder is spread over them.
+    // Each partition goes to `sharing` members. The remainder is spread over the members.
     let total = sharing * targets.len();
     let desired: Vec<usize> =
         (0..members.len()).map(|at| (total * (at + 1)).div_ceil(members.len()) - (total * at).div_ceil(members.len())).collect();

@@ -47,8 +47,8 @@ fn assign_homogeneous(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPar
     let mut assignment = BTreeMap::new();
     let mut wanting: Vec<(&String, usize)> = Vec::new();
     for (index, (id, member)) in group.members.iter().enumerate() {
-        // While some members may have one partition more than the others, each member in turn may
-        // take it. It is used up if the member takes it, or if all remaining members need one.
+        // Each member in turn may claim one of the extra partitions (the division's remainder). An
+        // extra is consumed if the member takes it, or if all remaining members need one.
         let mut left = quota;
         let mut extra = larger_left > 0;
         left += usize::from(extra);

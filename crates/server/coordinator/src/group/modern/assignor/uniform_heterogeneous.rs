@@ -14,8 +14,7 @@ use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{GroupSpec, PartitionAssignorError, TopicPartitions};
 
-/// The limit of rounds over all topics. With overlapping subscriptions it can take many rounds to
-/// reach a balance.
+/// The maximum number of passes over all topics. Overlapping subscriptions converge slowly.
 const MAX_ROUNDS: usize = 16;
 
 struct Topic {
@@ -93,8 +92,7 @@ fn balance(topics: &mut [Topic], loads: &mut [usize]) {
     }
 }
 
-/// Moves partitions of the topic from its most loaded owners to its least loaded subscribers.
-/// Returns how many moved.
+/// Moves the topic's partitions from the most to the least loaded members. Returns how many.
 fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
     let mut partitions_of: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (partition, owner) in topic.owners.iter().enumerate() {
@@ -110,7 +108,7 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
             break;
         }
         let Some(partition) = partitions_of.get_mut(&from).and_then(Vec::pop) else {
-            // The rest of its load comes from other topics.
+            // This member owns no more partitions of this topic, so skip it.
             most.pop_last();
             continue;
         };

@@ -1,5 +1,4 @@
-//! Tests of streams groups, heartbeat by heartbeat. Many cases come from Kafka's
-//! `GroupMetadataManagerTest`.
+//! Tests of streams groups. Many cases come from Kafka's `GroupMetadataManagerTest`.
 
 mod descriptions;
 mod placement;
@@ -43,7 +42,7 @@ pub(super) fn topology(epoch: i32) -> Topology {
     }
 }
 
-/// The state of a member in its own process.
+/// A simulated Kafka Streams client thread.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     pub(super) id: String,
@@ -129,7 +128,6 @@ fn settle(h: &mut Harness, clients: &mut [Client]) {
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
 }
 
-/// Sets the cluster's topics.
 pub(super) fn set_topics(h: &mut Harness, topics: &[(&str, i32)]) {
     let version = h.shard.topics().image().provenance.offset + 1;
     let id = |name: &str| Uuid::from_u128(name.bytes().map(u128::from).sum());
@@ -566,8 +564,7 @@ fn the_log_tells_what_the_group_is() {
     assert_eq!(types, [19, 23, 17, 21, 20, 22, 19, 17, 21, 21, 20, 22, 22]);
     let again = h.restarted();
     assert_eq!(durable(group(&again.shard)), durable(group(&h.shard)));
-    // A compacted log may have the records in any order, and tombstones of things that do not
-    // exist.
+    // A compacted log may have records in any order, and tombstones for unknown keys.
     let mut shard = GroupShard::new(GroupCoordinatorConfig::default(), Arc::default(), ottla_wire::common::random::Random::new(1));
     let mut latest = BTreeMap::new();
     for (key, value) in &h.log {

@@ -1,4 +1,4 @@
-//! Tests of where tasks go: by reported offsets, by racks, and from one role to another.
+//! Tests of task placement: by reported offsets, by rack, and on role changes.
 
 use super::*;
 
