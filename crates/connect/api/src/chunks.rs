@@ -1,4 +1,4 @@
-//! Copies small byte strings into chunks that they share.
+//! Copies small byte strings into shared chunks, to avoid one allocation for each.
 //!
 //! A source keeps each record until the brokers have it. With an allocation for each key, value and
 //! header, a busy task spends a fifth of its time on cold memory in the allocator.
@@ -9,7 +9,7 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// Longer strings get their own memory, so at most an eighth of a chunk stays empty.
 const MAX_SHARED_BYTES: usize = CHUNK_BYTES / 8;
 
-/// A copy keeps its whole chunk alive, so this suits only bytes that are dropped in about their order.
+/// A copy keeps its whole chunk alive, so use this only for bytes dropped in roughly FIFO order.
 #[derive(Default)]
 pub struct Chunks {
     rest: BytesMut,
@@ -27,7 +27,7 @@ impl Chunks {
         self.rest.split().freeze()
     }
 
-    /// Empties a buffer that the caller writes to again. A long content takes the buffer's memory along.
+    /// Takes the contents of a reusable buffer. Large contents are moved out instead of copied.
     pub fn take(&mut self, buffer: &mut Vec<u8>) -> Bytes {
         if buffer.len() > MAX_SHARED_BYTES {
             return std::mem::take(buffer).into();

@@ -1,4 +1,4 @@
-//! The keys that a plugin has, and a config that has been checked against them.
+//! A plugin's config definition, and a config validated against it.
 //!
 //! Source: `ConfigDef`, `AbstractConfig`.
 
@@ -21,7 +21,7 @@ pub enum Importance {
     Low,
 }
 
-/// What the worker reads from a key.
+/// The definition of a config key, as the worker reads it.
 #[derive(Clone, Debug)]
 pub struct KeyFacts {
     pub name: &'static str,
@@ -31,7 +31,7 @@ pub struct KeyFacts {
     pub required: bool,
     pub importance: Importance,
     pub validator: Validator,
-    /// Why only the default is accepted, if that is so.
+    /// If set, only the default value is accepted, for this reason.
     pub fixed: Option<&'static str>,
 }
 
@@ -69,18 +69,18 @@ impl ConfigKey {
         self.validator(Validator::Between(min, max))
     }
 
-    /// Accepts these words in any letter case. [`Config::string`] returns them as they stand here.
+    /// Accepts these values, ignoring case. [`Config::string`] returns them as spelled here.
     pub const fn one_of(self, words: &'static [&'static str]) -> ConfigKey {
         self.validator(Validator::OneOf(words))
     }
 
-    /// Accepts the strings for which `check` returns no reason to refuse.
+    /// Accepts the strings for which `check` returns `Ok`.
     pub const fn check(self, check: fn(&str) -> Result<(), String>) -> ConfigKey {
         self.validator(Validator::Custom(check))
     }
 
-    /// Accepts only the default, and gives this reason for any other value. It suits a key of the
-    /// original whose other values this plugin lacks.
+    /// Accepts only the default, and rejects other values with `reason`. Use it for a key of the
+    /// Java plugin whose other values are not supported.
     pub const fn fixed(mut self, reason: &'static str) -> ConfigKey {
         self.0.fixed = Some(reason);
         self.importance(Importance::Low)
@@ -143,7 +143,7 @@ impl ConfigDef {
         ConfigDef::default().with_keys(keys)
     }
 
-    /// Adds keys. One whose name is there already replaces that key.
+    /// Adds keys, replacing existing keys of the same name.
     pub fn with_keys(mut self, keys: &[ConfigKey]) -> ConfigDef {
         for key in keys {
             match self.keys.iter_mut().find(|known| known.0.name == key.0.name) {
@@ -154,14 +154,14 @@ impl ConfigDef {
         self
     }
 
-    /// Accepts every key that begins so. The plugin reads them with [`Config::with_prefix`], and
-    /// must itself refuse those that it lacks.
+    /// Accepts every key with this prefix. The plugin reads them with [`Config::with_prefix`], and
+    /// must reject unknown ones itself.
     pub fn with_prefix(mut self, prefix: &'static str) -> ConfigDef {
         self.prefixes.push(prefix);
         self
     }
 
-    /// Adds all that another definition has.
+    /// Adds the keys and prefixes of another definition.
     #[doc(hidden)]
     pub fn with_all(mut self, other: &ConfigDef) -> ConfigDef {
         self.prefixes.extend(&other.prefixes);
@@ -182,7 +182,7 @@ impl ConfigDef {
         self.keys.iter().filter_map(|key| Some(ConfigProblem::new(key.0.name, problem(key)?))).collect()
     }
 
-    /// Returns the problem of a key that this definition lacks.
+    /// Returns the validation error for an unknown key.
     pub fn unknown(&self, name: &str) -> ConfigProblem {
         let similar = near_miss(name, self.keys.iter().map(|key| key.0.name));
         let advice = similar.map_or_else(|| "Remove it.".to_owned(), |similar| format!("Did you mean {similar}?"));
@@ -219,7 +219,7 @@ impl Config {
         self.originals.contains_key(key)
     }
 
-    /// Returns the properties whose keys begin so, without that beginning.
+    /// Returns the properties whose keys start with `prefix`, with the prefix removed.
     pub fn with_prefix(&self, prefix: &str) -> Properties {
         self.originals.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()))).collect()
     }

@@ -15,7 +15,7 @@ use crate::ledger::{Discrepancy, Ledger};
 use crate::snapshots::{SnapshotProgress, SnapshotRequest, Snapshots};
 use crate::{ConnectError, Result};
 
-/// What the worker tells a connector or a task.
+/// The runtime context that the worker passes to a connector or task.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Context {
@@ -33,19 +33,19 @@ pub struct Context {
 }
 
 impl Context {
-    /// Makes a context, as the worker or a test does. `warn` gets what [`Context::warn`] is told.
+    /// Creates a context. `warn` receives the messages passed to [`Context::warn`].
     pub fn new(connector: impl Into<String>, task: Option<u32>, warn: impl Fn(&str) + Send + Sync + 'static) -> Context {
         let (connector, admin, warn) = (connector.into(), Properties::new(), Arc::new(warn));
         Context { connector, task, exactly_once: false, admin, warn, ledger: None, snapshots: None, gauges: Arc::default() }
     }
 
-    /// Reports trouble that the task survives. The log has it, and the status shows the last one.
+    /// Reports a non-fatal problem. It is logged, and the status shows the latest one.
     pub fn warn(&self, message: &str) {
         (self.warn)(message);
     }
 }
 
-/// What only ottla's own connectors use.
+/// Methods for the built-in connectors only.
 #[doc(hidden)]
 impl Context {
     pub fn with_ledger(self, ledger: Arc<dyn Ledger>) -> Context {
@@ -61,7 +61,7 @@ impl Context {
     }
 
     /// Returns the gauges of this connector or task, which `make` makes at the first call. They
-    /// outlast its failures and restarts, until it leaves the worker or gets another config.
+    /// outlive its failures and restarts, until it leaves the worker or gets another config.
     ///
     /// Panics if an earlier call has made gauges of another type.
     pub fn gauges<G: Gauges>(&self, make: impl FnOnce() -> G) -> Arc<G> {
@@ -70,14 +70,14 @@ impl Context {
         kept.downcast().unwrap_or_else(|_| panic!("a connector or task has one type of gauges"))
     }
 
-    /// Counts a value that was changed, or a change that was missed, at an offset of the source or
-    /// of the topic. The first case is also a warning. The worker stores a new entry before it
-    /// stores a later offset, so a task calls this before it passes the record on.
+    /// Records an altered value or a missed change in the ledger, at a source or topic offset. The
+    /// first occurrence is also a warning. The worker persists a new entry before any later offset,
+    /// so call this before passing the record on.
     pub fn record(&self, discrepancy: &Discrepancy, offset: &dyn Display) {
         self.enter(discrepancy, Some(offset));
     }
 
-    /// Enters a condition that a check has found. However often the check runs, it counts once.
+    /// Records a condition in the ledger. Repeated calls count once.
     pub fn note(&self, discrepancy: &Discrepancy) {
         self.enter(discrepancy, None);
     }
@@ -89,7 +89,7 @@ impl Context {
         }
     }
 
-    /// Returns the requests that are neither done nor failed, oldest first. They outlast the task.
+    /// Returns the requests that are neither done nor failed, oldest first. They outlive the task.
     /// It takes a lock and does not wait, so a task may call it for each batch.
     pub fn snapshot_requests(&self) -> Vec<SnapshotRequest> {
         self.snapshots.as_ref().map(|snapshots| snapshots.requests()).unwrap_or_default()
@@ -101,7 +101,7 @@ impl Context {
         self.snapshots.as_ref().map(|snapshots| snapshots.cancelled()).unwrap_or_default()
     }
 
-    /// Shows in the status how far a snapshot is, also one that a signal has asked for.
+    /// Publishes a snapshot's progress in the status, including snapshots started by a signal.
     pub fn report_snapshot(&self, request: &SnapshotRequest, progress: SnapshotProgress) {
         if let Some(snapshots) = &self.snapshots {
             snapshots.report(request, progress);
@@ -113,13 +113,13 @@ impl Context {
 /// start of the connector and each start of a task, so only `task_configs` can keep state in it.
 #[async_trait]
 pub trait Connector: Send + Sync {
-    /// Returns what is wrong with a config whose keys are each valid. It may ask the other system,
-    /// and changes nothing there.
+    /// Validates a config whose keys are each valid. It may query, but not change, the external
+    /// system.
     async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
         self.problems(config)
     }
 
-    /// Returns what `validate` finds without asking the other system. Only ottla's own use it.
+    /// The offline part of `validate`. For built-in connectors only.
     #[doc(hidden)]
     fn problems(&self, _config: &Config) -> Vec<ConfigProblem> {
         Vec::new()
@@ -138,7 +138,7 @@ pub trait Connector: Send + Sync {
     }
 
     /// Returns only if the running connector fails, as with Java's `raiseError`. Its tasks go on.
-    /// The worker cancels the call for each `task_configs`. Only ottla's own use it.
+    /// The worker cancels the call for each `task_configs`. For built-in connectors only.
     #[doc(hidden)]
     async fn raised_error(&self, _config: &Config) -> ConnectError {
         std::future::pending().await

@@ -1,4 +1,4 @@
-//! The numbers that a connector or task adds to its worker's metrics.
+//! The gauges that a connector or task adds to its worker's metrics.
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
@@ -10,7 +10,7 @@ pub struct Gauge<'a> {
     pub help: &'static str,
 }
 
-/// Gets one value of a gauge, with its labels.
+/// A callback that receives one value of a gauge, with its labels.
 pub type Report<'a> = dyn FnMut(Gauge<'_>, &[(&str, &str)], f64) + 'a;
 
 /// The worker calls these methods at any time, also while the task has failed. They must not wait.
@@ -18,7 +18,7 @@ pub trait Gauges: Any + Send + Sync {
     /// Reports all present values. The worker adds the label `connector`.
     fn read(&self, report: &mut Report<'_>);
 
-    /// Returns what has stopped, if something has. A probe shows it without a login.
+    /// Describes what has stalled, if anything. Health probes show it without authentication.
     fn stall(&self) -> Option<&'static str> {
         None
     }

@@ -1,5 +1,4 @@
-//! What a task tells the ledger: each value that does not arrive as the source has it, and each
-//! change that does not arrive at all.
+//! The discrepancy ledger, in which a task records altered values and missed changes.
 
 use std::fmt::{self, Display};
 
@@ -8,15 +7,15 @@ use ottla_wire::common::inert;
 /// One way in which the copy of a table or column differs from its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Discrepancy {
-    /// A few words with hyphens, such as `unconvertible-value`. It is a label of a metric, and with
-    /// `table` and `column` it names the ledger's entry, so it holds nothing that varies.
+    /// A fixed kebab-case id, such as `unconvertible-value`. It is a metric label, and identifies
+    /// the ledger entry together with `table` and `column`.
     pub kind: &'static str,
     /// The table's qualified name, or the topic or index if no table is known.
     pub table: String,
     pub column: Option<String>,
-    /// What has happened, without the names of table and column, and without a value of the user's.
+    /// What happened. Contains no table name, column name or user data.
     pub problem: String,
-    /// The key or the command that keeps it from happening, or that repairs the copy.
+    /// The setting or command that prevents the problem or repairs the copy.
     pub cure: String,
 }
 
@@ -41,6 +40,6 @@ impl Display for Discrepancy {
 
 /// The worker's side of [`Context::record`](crate::Context::record).
 pub trait Ledger: Send + Sync {
-    /// Counts one more case at an offset. Without one, it only makes sure that the entry exists.
+    /// Counts an occurrence at `offset`. Without an offset, only ensures that the entry exists.
     fn enter(&self, discrepancy: &Discrepancy, offset: Option<&dyn Display>);
 }

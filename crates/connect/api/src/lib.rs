@@ -1,4 +1,4 @@
-//! What a connector implements, and the data that it handles. `docs/rust/connector.md` is the guide.
+//! The Kafka Connect plugin API: traits, records and configs. See `docs/rust/connector.md`.
 //!
 //! A [`SourceConnector`] or [`SinkConnector`] divides its work among tasks. A [`SourceTask`] returns
 //! [`Record`]s, which pass [`Transformation`]s and a [`Converter`] on their way to a topic. A
@@ -39,8 +39,7 @@ pub use sink::{Rejection, SinkConnector, SinkOffsets, SinkRecord, SinkTask};
 pub use source::{SourceBatch, SourceConnector, SourceTask, Written};
 pub use stages::{Converter, HeaderConverter, Predicate, Transformation};
 
-/// What ottla's other crates need from this one. It is not part of the API, and may change in any
-/// release.
+/// Internals for ottla's other crates. Not part of the API; may change in any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::chunks::Chunks;

@@ -1,12 +1,12 @@
-//! Tells a misspelt key from a key that only resembles another one.
+//! Detects typos in config keys.
 //!
-//! The test is narrower than that of other suggestions, because its result refuses a config, and
-//! because keys that differ in a few letters can mean opposites, as `include` and `exclude` do.
+//! Matching is stricter than for other suggestions, because a match rejects the config, and similar
+//! keys can be opposites, like `include` and `exclude`.
 
-/// The most characters that a slip adds or leaves out.
+/// The maximum number of characters that a typo adds or omits.
 const MAX_DROPPED: usize = 2;
 
-/// Returns the key from which `name` differs by one slip, or only in letter case and separators.
+/// Returns the key from which `name` differs by one typo, or only in letter case and separators.
 pub fn near_miss<'a>(name: &str, keys: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name = plain(name);
     keys.into_iter().filter_map(|key| Some((slip(&name, &plain(key))?, key))).min_by_key(|(size, _)| *size).map(|(_, key)| key)
@@ -16,7 +16,7 @@ fn plain(name: &str) -> Vec<u8> {
     name.trim().bytes().map(|byte| if matches!(byte, b'_' | b'-') { b'.' } else { byte.to_ascii_lowercase() }).collect()
 }
 
-/// Returns the number of characters in which two names differ, if that is one slip at one place.
+/// Returns the number of differing characters if two names differ by a single typo.
 fn slip(a: &[u8], b: &[u8]) -> Option<usize> {
     let before = a.iter().zip(b).take_while(|(a, b)| a == b).count();
     let (a, b) = (&a[before..], &b[before..]);

@@ -1,4 +1,4 @@
-//! The positions of a source in the other system.
+//! Source offsets: a source connector's positions in the external system.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A class that a config can name, and the code that stands behind it.
+//! A plugin: a class name that configs refer to, and its implementation.
 
 use std::sync::Arc;
 
@@ -11,7 +11,6 @@ use crate::stages::{Converter, HeaderConverter, Predicate, Transformation};
 type Make<T> = Arc<dyn Fn() -> Box<T> + Send + Sync>;
 type Configure<T> = fn(&Config) -> Result<Box<T>>;
 
-/// How a plugin's instances are made.
 #[derive(Clone)]
 pub enum Factory {
     Source(Make<dyn SourceConnector>),
@@ -23,7 +22,7 @@ pub enum Factory {
     Predicate(Configure<dyn Predicate>),
 }
 
-/// What the worker reads from a plugin.
+/// A plugin's names, config definition and factory, as the worker reads them.
 #[derive(Clone)]
 pub struct PluginFacts {
     pub class: &'static str,
@@ -58,7 +57,7 @@ impl Plugin {
         Plugin::new(class, config_def, Factory::Sink(Arc::new(make)))
     }
 
-    /// `make` is told whether the converter is for keys.
+    /// The flag passed to `make` is true for a key converter.
     pub fn converter(class: &'static str, config_def: fn() -> ConfigDef, make: fn(&Config, bool) -> Result<Box<dyn Converter>>) -> Plugin {
         Plugin::new(class, config_def, Factory::Converter(make))
     }
@@ -75,7 +74,7 @@ impl Plugin {
         Plugin::new(class, config_def, Factory::Predicate(make))
     }
 
-    /// Adds other full class names to which the plugin answers.
+    /// Adds alternative fully qualified class names.
     pub fn with_aliases(mut self, aliases: &'static [&'static str]) -> Plugin {
         self.0.aliases = aliases;
         self

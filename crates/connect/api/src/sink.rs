@@ -27,10 +27,10 @@ pub struct SinkRecord {
     pub origin: Origin,
 }
 
-/// A record that the other system will never take.
+/// A record that the external system rejects permanently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
-    /// The record's place in the slice that `put` got.
+    /// The record's index in the slice passed to `put`.
     pub index: usize,
     pub error: ConnectError,
 }
@@ -43,7 +43,7 @@ pub trait SinkTask: Send {
     /// empty slice about once a second.
     ///
     /// A task that knows which records are bad writes the others, and returns the bad ones. A task
-    /// that knows only that one is bad returns an error of the kind `Data`. The worker then puts
+    /// that knows only that one is bad returns an error of kind `Data`. The worker then puts
     /// each half in turn until it has found the record. `errors.tolerance` decides whether a bad
     /// record fails the task. After a `Data` or `Retriable` error the same records come again, so
     /// the failed call must have written nothing, or only what is harmless to write twice.
@@ -57,21 +57,21 @@ pub trait SinkTask: Send {
         Ok(current)
     }
 
-    /// Returns whether the task holds a write that would be wrong if its partitions had moved. The
-    /// worker then commits after each poll, even if no offset has changed.
+    /// Returns whether the task has a pending write that is only safe while it owns its partitions.
+    /// The worker then commits after each poll, even if no offset has changed.
     fn awaits_commit(&self) -> bool {
         false
     }
 
-    /// Returns whether a `put` that has failed the task has lost nothing of the earlier ones. The
-    /// worker then commits those as it does at a stop, so that the next task does not repeat them.
+    /// Returns whether earlier `put`s survive a fatal error in a later one. If so, the worker
+    /// commits them as on a clean stop, so that the next task does not repeat them.
     #[doc(hidden)]
     fn keeps_earlier_puts(&self) -> bool {
         false
     }
 
-    /// Reports that the brokers have taken the offsets of the last `pre_commit`. So the task still
-    /// had its partitions at that call.
+    /// Called once the offsets of the last `pre_commit` are committed, which proves that the task
+    /// still owned its partitions at that call.
     fn committed(&mut self) {}
 
     /// Reports partitions that the task has lost. It drops what it still holds of them, because

@@ -1,4 +1,4 @@
-//! Users' requests to read a table again, and how far a task has come with them.
+//! Requests for ad hoc table snapshots, and their progress.
 
 /// What `ottla connect snapshot` asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct SnapshotRequest {
 pub enum SnapshotProgress {
     /// The rows that were sent so far.
     Running(u64),
-    /// All rows. A task reports this only after the offset that follows the last one is stored.
+    /// The total row count. Reported only once the offset after the last row is stored.
     Done(u64),
     /// Why the table cannot be read, and what to do.
     Failed(String),

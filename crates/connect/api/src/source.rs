@@ -35,14 +35,14 @@ pub trait SourceConnector: Connector {
         false
     }
 
-    /// Checks offsets that a user wants to store while the connector is stopped, where `None`
-    /// removes one. It returns whether it knows their form, which the user is told.
+    /// Validates offsets that a user wants to store while the connector is stopped. `None` deletes
+    /// one. Returns whether the connector recognizes their format, which is reported to the user.
     async fn alter_offsets(&self, _config: &Config, _offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
         Ok(false)
     }
 }
 
-/// Records, and the positions after them.
+/// A batch of records, with the source offsets that follow them.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct SourceBatch {
@@ -78,10 +78,10 @@ pub trait SourceTask: Send {
         Ok(())
     }
 
-    /// Reports records that the brokers refuse for now, by their ascending places among all that
-    /// `written` has yet to report. A task that can do so goes back to the first of them in each source
-    /// partition, reads those partitions again after `pause`, and returns them. Otherwise it returns
-    /// none, and is not polled until the worker has delivered the records.
+    /// Reports temporarily rejected records, as ascending indexes among those not yet passed to
+    /// `written`. A task that can rewind seeks to the first of them in each source partition,
+    /// resumes after `pause`, and returns those partitions. Otherwise it returns none, and is not
+    /// polled until the worker has delivered the records.
     #[doc(hidden)]
     fn hold_back(&mut self, _refused: &[usize], _pause: Duration) -> Vec<JsonMap> {
         Vec::new()

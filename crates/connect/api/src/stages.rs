@@ -18,7 +18,7 @@ pub trait Converter: Send {
 
     async fn decode(&mut self, topic: &str, bytes: Option<&Bytes>, headers: &[RecordHeader]) -> Result<Data>;
 
-    /// Returns what is new to tell about the records that it has converted.
+    /// Returns the warnings raised since the last call.
     #[doc(hidden)]
     fn take_warnings(&mut self) -> Vec<String> {
         Vec::new()

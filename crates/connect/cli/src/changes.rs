@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, items, path_of, text};
 
-/// Reads the files of connectors, which must have different names.
+/// Reads connector config files. The connector names must be distinct.
 pub fn connectors_of(session: &mut Session, paths: &[String]) -> anyhow::Result<Vec<NewConnector>> {
     let mut connectors: Vec<NewConnector> = Vec::new();
     for path in paths {
@@ -95,7 +95,7 @@ fn short(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class).trim_end_matches("Connector")
 }
 
-/// Returns the keys that differ. A secret counts, because ottla's workers do not show theirs.
+/// Returns the keys that differ. Secrets count as different, because ottla's workers mask them.
 fn differences(stored: &Value, config: &Value) -> Vec<String> {
     let keys = |config: &Value| config.as_object().into_iter().flat_map(|all| all.keys().cloned()).collect::<Vec<_>>();
     let changed = keys(config).into_iter().filter(|key| stored[key] != config[key]);

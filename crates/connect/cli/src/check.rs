@@ -16,11 +16,10 @@ use serde_json::{Value, json};
 use crate::client::{Client, items, path_of, text};
 use crate::explained::Explained;
 
-/// Returns how each of these configs would fare in this program.
+/// Checks each connector config for compatibility with this program.
 pub type Judge = Box<dyn FnOnce(&[Properties]) -> anyhow::Result<Vec<Fit>>>;
 
-/// A part of the name of a class, and the page of the manual with that connector's differences. The
-/// first that fits counts.
+/// Maps a class name fragment to the manual page on that connector. The first match wins.
 const PAGES: [(&str, &str); 17] = [
     ("debezium.connector.jdbc", "connectors/debezium-sink"),
     ("JdbcSink", "connectors/jdbc-sink"),
@@ -93,7 +92,7 @@ pub(crate) async fn run(session: &mut Session, client: &Client, judge: Judge) ->
 }
 
 async fn connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Properties>)> {
-    // A worker that starts lists only what it has read so far, but answers this when it has read all.
+    // A starting worker may list only some connectors. This request waits until it has all.
     client.find(&path_of("any", "")).await?;
     let listed = client.get("/connectors").await?;
     if !listed.is_array() {
@@ -116,7 +115,7 @@ async fn connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Propert
 async fn verdict<'a>(client: &Client, name: &'a str, config: &'a Properties, fit: Fit) -> anyhow::Result<Verdict<'a>> {
     let class = config.get("connector.class").map_or("", |class| class.trim());
     let Fit { mut lacking, errors: mut reasons, differences } = fit;
-    // ottla's default is another, so its validation finds nothing.
+    // ottla has a different default, so validation does not catch this.
     if class.ends_with("PostgresConnector") && !config.contains_key("plugin.name") {
         reasons.push("Without plugin.name, Debezium's slot uses decoderbufs; ottla needs one with pgoutput.".to_owned());
     }

@@ -40,12 +40,10 @@ pub(crate) fn path_of(connector: &str, below: &str) -> String {
     format!("/connectors/{}{below}", encoded(connector))
 }
 
-/// Returns a string of an answer, or an empty one.
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Returns the items of an answer, or none.
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
@@ -70,7 +68,7 @@ impl Client {
         let url = match &given {
             Some(url) if url.is_empty() => return Err(Usage::new("the URL of the worker is empty").into()),
             Some(url) if url.contains('@') => {
-                return Err(Usage::new("give the login with --user and --password-file, not in the URL").into());
+                return Err(Usage::new("pass credentials with --user and --password-file, not in the URL").into());
             }
             Some(url) if url.contains("://") => url.clone(),
             Some(address) => format!("{scheme}://{address}"),
@@ -100,7 +98,7 @@ impl Client {
         self.ask(Method::GET, path, None).await
     }
 
-    /// Returns `None` for what does not exist.
+    /// Returns `None` if the resource does not exist.
     pub(crate) async fn find(&self, path: &str) -> Result<Option<Value>, Failure> {
         match self.send(Method::GET, path, None).await? {
             (StatusCode::NOT_FOUND, body) if body["error_code"] == 404 => Ok(None),
@@ -119,7 +117,7 @@ impl Client {
         Err(Failure::new(format!("{} has no connector '{name}'", self.url)).advise(advice))
     }
 
-    /// Returns the body of a response that must be a success.
+    /// Sends a request and returns the response body. Fails on an error status.
     pub(crate) async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
         let (status, body) = self.send(method, path, body).await?;
         self.checked(status, body)
@@ -141,7 +139,7 @@ impl Client {
         Failure::new(format!("{} answers with HTTP {status}, and not as Kafka Connect does", self.url)).advise("check --url")
     }
 
-    /// Repeats a request that a rebalance has kept from having any effect.
+    /// Sends a request, and retries it if a rebalance prevented it from taking effect.
     pub(crate) async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(StatusCode, Value), Failure> {
         let began = Instant::now();
         loop {
@@ -181,12 +179,11 @@ impl Client {
         self.has_route(&path_of(connector, "/ledger")).await
     }
 
-    /// Returns whether the worker knows a path for changes. One that does refuses only the method.
+    /// Returns whether the worker has this write endpoint, by probing it with the wrong method.
     pub(crate) async fn has_route(&self, path: &str) -> Result<bool, Failure> {
         Ok(self.send(Method::GET, path, None).await?.0 == StatusCode::METHOD_NOT_ALLOWED)
     }
 
-    /// Returns the id of the Kafka cluster that the worker uses.
     pub(crate) async fn cluster_id(&self) -> Result<String, Failure> {
         Ok(text(&self.get("/").await?["kafka_cluster_id"]).to_owned())
     }
@@ -198,6 +195,6 @@ impl Client {
             return Ok(());
         }
         let message = format!("{} uses the cluster {own}, but these brokers are of {}", self.url, id.unwrap_or("another"));
-        Err(Failure::new(message).advise("name the worker's with --bootstrap-server"))
+        Err(Failure::new(message).advise("pass the worker's brokers with --bootstrap-server"))
     }
 }

@@ -3,7 +3,7 @@
 use ottla_cli::output::{self, Column, Table, TableCell, or_missing};
 use ottla_cli::session::Session;
 
-/// In a pipe the text is the last column. A terminal has more room for it below its row.
+/// The long text is the last column when piped, and goes below its row on a terminal.
 pub(crate) struct Explained {
     table: Table,
     is_below: bool,

@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::client::{Client, text};
 use crate::subscription::Subscription;
 
-/// The states are worth showing without the lag, above all while the brokers are away.
+/// Short, because the states are useful without the lag, especially when the brokers are down.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Adds the lag of each sink to `lags`, as far as it gets. `sinks` are answers to `GET /connectors/NAME`.

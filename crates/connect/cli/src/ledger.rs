@@ -1,4 +1,4 @@
-//! `ottla connect ledger`: what a connector has changed or missed, and the cure for each.
+//! `ottla connect ledger`: lists data that a connector altered or missed, and how to fix it.
 
 use hyper::Method;
 use ottla_cli::args::{Options, listed};
@@ -13,17 +13,15 @@ use crate::changes::{check_profiles, say};
 use crate::client::{Client, items, path_of, text};
 use crate::explained::Explained;
 
-/// Returns the entries in an answer to `GET /connectors/NAME/status`.
 pub fn ledger_of(status: &Value) -> &[Value] {
     items(&status["connector"]["ledger"])
 }
 
-/// Returns the offset of an entry's first or last case, or else its time.
+/// Formats an entry's first or last occurrence as its offset, or else its time.
 fn sighting(json: &Value) -> String {
     json["offset"].as_str().map_or_else(|| or_missing(&json["timestamp"].as_i64().map(local_text)), str::to_owned)
 }
 
-/// Each entry comes with its connector's name.
 pub(crate) fn table<'a>(session: &Session, entries: impl Iterator<Item = (&'a str, &'a Value)>) -> Explained {
     let names = ["CONNECTOR", "TABLE", "COLUMN"].map(|heading| output::text(heading).cut(Cut::Middle));
     let cases = [output::number("COUNT"), output::text("FIRST").optional(), output::text("LAST").optional()];
@@ -42,7 +40,7 @@ pub(crate) async fn run(session: &mut Session, options: &Options, client: &Clien
     let status = client.get(&path_of(name, "/status")).await?;
     let is_meant = |entry: &&Value| tables.is_empty() || tables.iter().any(|table| entry["table"] == **table);
     let entries: Vec<&Value> = ledger_of(&status).iter().filter(is_meant).collect();
-    // Apache's worker keeps no ledger, so its silence proves nothing.
+    // Apache's worker keeps no ledger, so an empty result would mislead.
     if status["connector"]["runtime"] == "java" {
         return Err(Failure::new(format!("'{name}' runs in Java, which keeps no ledger")).into());
     }

@@ -34,7 +34,7 @@ pub use self::check::Judge;
 use self::client::Client;
 pub use self::options::command;
 
-/// What the console needs of this crate, so that a click and its command do the same.
+/// Shared with the web console, so that it behaves like the command.
 #[doc(hidden)]
 pub mod internal {
     pub use ottla_connect_rest::encoded;
@@ -88,7 +88,7 @@ fn run(session: &mut Session, words: Vec<OsString>, worker: Worker, judge: Judge
     result
 }
 
-/// The operands that an action needs are there.
+/// Runs an action. Its required operands have already been checked.
 async fn act(session: &mut Session, options: &Options, client: &Client, action: &str, operands: &[String]) -> anyhow::Result<Exit> {
     match action {
         "status" => status::run(session, options, client, operands).await,

@@ -8,7 +8,7 @@ use ottla_wire::common::suggest::closest;
 struct Action {
     name: &'static str,
     about: &'static str,
-    /// In brackets if they may be missing, and with dots if there may be several.
+    /// Usage syntax: brackets mean optional, and dots mean repeatable.
     operands: &'static str,
     /// The flags that it has besides [`CLIENT_FLAGS`].
     flags: &'static [&'static str],
@@ -52,7 +52,6 @@ const CLIENT_FLAGS: [&str; 10] = ["url", "user", "password-file", "ca", "tls-con
 const WORKER_FLAGS: [&str; 9] =
     ["bootstrap-server", "command-config", "listeners", "port", "mode", "override", "log-format", "from-environment", "until-stdin-ends"];
 
-/// Returns the command line of `ottla connect`.
 pub fn command() -> Command {
     let usages = ACTIONS.iter().map(|action| format!("\n       ottla connect {} {}", action.name, action.operands));
     let commands: String = ACTIONS.iter().map(|action| format!("\n  {} {}  {}", action.name, action.operands, action.about)).collect();
@@ -109,7 +108,7 @@ pub fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// Returns the action and its operands, or `None` for a worker. Refuses the flags of other actions.
+/// Returns the action and its operands, or `None` for a worker. Rejects the flags of other actions.
 pub(crate) fn action(options: &Options) -> Result<Option<(&'static str, &[String])>, Usage> {
     let words = options.stray();
     let Some(action) = ACTIONS.iter().find(|action| words.first().is_some_and(|word| word == action.name)) else {

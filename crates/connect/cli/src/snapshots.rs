@@ -1,4 +1,4 @@
-//! `ottla connect snapshot`: has a capture read tables again while its stream goes on.
+//! `ottla connect snapshot`: makes a CDC connector re-read tables while it keeps streaming.
 
 use std::time::Duration;
 
@@ -19,12 +19,10 @@ use crate::explained::Explained;
 const PATIENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Returns the snapshots in an answer to `GET /connectors/NAME/status`.
 pub fn snapshots_of(status: &Value) -> &[Value] {
     items(&status["snapshots"])
 }
 
-/// Each snapshot comes with its connector's name.
 pub(crate) fn table<'a>(session: &Session, snapshots: impl Iterator<Item = (&'a str, &'a Value)>) -> Explained {
     let [connector, name] = ["CONNECTOR", "SNAPSHOT"].map(|heading| output::text(heading).cut(Cut::Middle));
     let mut table = Explained::new(session, &[connector, name, output::text("STATE"), output::number("ROWS")], "ERROR");
@@ -35,7 +33,7 @@ pub(crate) fn table<'a>(session: &Session, snapshots: impl Iterator<Item = (&'a 
     table
 }
 
-/// `signal` is what does the same on another worker.
+/// Fails if the worker does not support snapshot requests, and suggests `signal` instead.
 async fn check_worker(session: &mut Session, client: &Client, name: &str, signal: &str) -> anyhow::Result<()> {
     client.connector(name).await?;
     if !client.keeps_ledgers(name).await? {

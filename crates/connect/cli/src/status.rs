@@ -16,7 +16,7 @@ use crate::client::{Client, items, path_of, text};
 use crate::explained::Explained;
 use crate::{lag, ledger, snapshots};
 
-/// The states with the most urgent first. A connector is shown with the first that a part of it has.
+/// Most urgent first. A connector is shown with the first state that it or a task is in.
 const STATES: [(&str, Tone); 6] = [
     ("FAILED", Tone::Bad),
     ("UNASSIGNED", Tone::Warning),
@@ -26,14 +26,14 @@ const STATES: [(&str, Tone); 6] = [
     ("STOPPED", Tone::Quiet),
 ];
 
-/// How many entries of a ledger a notice names.
+/// The maximum number of ledger entries listed in a notice.
 const NAMED_ENTRIES: usize = 5;
 
 struct Connector {
     info: Value,
     /// Null until a worker has started the connector.
     status: Value,
-    /// The numbers of its tasks, by their ids. Only ottla's workers have them.
+    /// Progress counters by task id. Only ottla's workers report them.
     progress: Value,
 }
 
@@ -55,13 +55,13 @@ impl Connector {
         state_of(&self.status)
     }
 
-    /// Returns the error of a failure that lasts, or else the newest.
+    /// Returns the error of an ongoing failure, or else the most recent error.
     fn last_error(&self) -> Option<String> {
         self.parts().max_by_key(|part| (part["trace"].is_string(), part["last_error"]["timestamp"].as_i64())).and_then(last_error)
     }
 }
 
-/// Returns the most urgent state in an answer to `GET /connectors/NAME/status`.
+/// Returns the most urgent state in a response to `GET /connectors/NAME/status`.
 pub fn state_of(status: &Value) -> &'static str {
     let has = |state: &&str| std::iter::once(&status["connector"]).chain(items(&status["tasks"])).any(|part| part["state"] == *state);
     STATES.iter().map(|(state, _)| *state).find(has).unwrap_or("UNASSIGNED")
@@ -75,8 +75,7 @@ fn last_error(part: &Value) -> Option<String> {
     part["trace"].as_str().map(cause).or_else(earlier)
 }
 
-/// Returns the message of the innermost exception in a trace. Java's outer ones only say that a task
-/// has failed.
+/// Returns a trace's innermost exception message. The outer ones only say that a task failed.
 pub fn cause(trace: &str) -> String {
     let line = trace.lines().rev().find_map(|line| line.strip_prefix("Caused by: ")).or(trace.lines().next()).unwrap_or_default();
     let is_class = |word: &str| word.starts_with("org.apache.kafka.") && !word.contains(' ');
@@ -144,7 +143,7 @@ pub(crate) async fn run(session: &mut Session, options: &Options, client: &Clien
     Ok(Exit::SUCCESS)
 }
 
-/// Scripts read the tables above from a pipe, so there a notice stands for the further ones.
+/// When output is piped, prints a notice instead of extra tables, which would break scripts.
 fn show_ledgers(session: &mut Session, connectors: &[Connector], are_named: bool) -> std::io::Result<()> {
     let of_all = |part: fn(&Value) -> &[Value]| connectors.iter().flat_map(move |it| part(&it.status).iter().map(|item| (it.name(), item)));
     if are_named && session.width().is_some() {

@@ -16,7 +16,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// `info` is the answer to `GET /connectors/NAME`.
+    /// `info` is the response to `GET /connectors/NAME`.
     pub(crate) fn of(info: &Value) -> Subscription {
         let config = |key: &str| Some(text(&info["config"][key]).trim()).filter(|value| !value.is_empty());
         Subscription {
@@ -36,7 +36,7 @@ impl Subscription {
     }
 }
 
-/// Returns the consumer group of a sink. `info` is the answer to `GET /connectors/NAME`.
+/// Returns a sink's consumer group, given the response to `GET /connectors/NAME`.
 pub fn group_of(info: &Value) -> String {
     Subscription::of(info).group
 }

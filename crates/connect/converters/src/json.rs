@@ -32,7 +32,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         .importance(Importance::Low),
 ];
 
-/// The most text of schemas that a converter remembers having read.
+/// The maximum total size of the schema strings cached for reading.
 const MAX_CACHED_BYTES: usize = 32 << 20;
 const NO_ENVELOPE: &str = "JsonConverter with schemas.enable requires \"schema\" and \"payload\" fields and may not contain additional \
     fields. If you are trying to deserialize plain JSON data, set schemas.enable=false in your converter configuration.";
@@ -92,7 +92,7 @@ impl JsonConverter {
         Ok(Some(schema))
     }
 
-    /// `compare` gets the payload, and what has become of it.
+    /// `compare` receives the JSON payload and the value converted from it.
     fn read(&mut self, bytes: Option<&Bytes>, compare: &mut dyn FnMut(&Json<'_>, &Value)) -> Result<Data> {
         let Some(bytes) = bytes else { return Ok(Data::default()) };
         let text = leading_text(bytes, |text| document(text).is_ok()).map_err(not_json)?;
@@ -181,7 +181,7 @@ impl HeaderConverter for JsonConverter {
     }
 }
 
-/// The converter for keys and values, whose replaced nulls and lost signs the ledger hears of.
+/// The key and value converter. Reports replaced nulls and negative zeros to the ledger.
 pub(crate) struct JsonRecords {
     converter: JsonConverter,
     nulls: ReplacedNulls,

@@ -60,7 +60,7 @@ pub fn plugins() -> Vec<Plugin> {
     plugins
 }
 
-/// Converts keys or values as it would headers, without regard to the topic.
+/// Adapts a header converter for keys and values. The topic is ignored.
 struct ForRecords(Box<dyn HeaderConverter>);
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! Tells the ledger of the nulls that a converter replaces with their field's default.
+//! Records in the ledger the nulls that a converter replaces with their field's default.
 
 use ottla_connect_api::Value;
 use ottla_connect_api::internal::{
@@ -7,14 +7,14 @@ use ottla_connect_api::internal::{
 use ottla_data::json::DIALECT;
 use ottla_java::json::{self, Json};
 
-/// Returns the JSON of which [`row_of`] has the values.
+/// Returns the part of the JSON that corresponds to [`row_of`].
 pub(crate) fn given_row<'a, 'text>(json: &'a Json<'text>, value: &Value) -> Option<&'a Json<'text>> {
     if matches!(value, Value::Struct(event) if is_envelope(event.schema())) { json.get("after") } else { Some(json) }
 }
 
 pub(crate) struct ReplacedNulls {
     stage: &'static str,
-    /// What keeps the nulls. It is `None` if the converter has that.
+    /// The setting that preserves nulls, or `None` if it is already set.
     setting: Option<String>,
     found: Vec<Discrepancy>,
 }
@@ -37,14 +37,14 @@ impl ReplacedNulls {
         self.add(topic, value, nulls_with_defaults(value).map(|field| field.name.as_str()));
     }
 
-    /// `value` is what the converter has made of `json`.
+    /// Records the nulls that were replaced when `json` was converted to `value`.
     pub(crate) fn read(&mut self, topic: &str, json: &Json<'_>, value: &Value) {
         let Some((given, row)) = given_row(json, value).zip(row_of(value)) else { return };
         let fields = row.schema().fields().iter().filter(|field| has_both_null_and_default(field));
         self.add(topic, value, fields.map(|field| field.name.as_str()).filter(|name| given.get(name).is_some_and(Json::is_null)));
     }
 
-    /// The same for a converter that keeps no tree of the text. Most records need no second look.
+    /// Like `read`, for a converter that keeps no JSON tree. Most records need no second parse.
     pub(crate) fn read_text(&mut self, topic: &str, text: &[u8], value: &Value) {
         let mut cells = row_of(value).into_iter().flat_map(|row| row.values().iter().zip(row.schema().fields()));
         if self.setting.is_some()

@@ -1,4 +1,4 @@
-//! Remembers what has been derived from a schema, by the schema's address.
+//! Caches values derived from a schema, keyed by the schema's pointer.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -26,7 +26,7 @@ impl<T> SchemaCache<T> {
     pub fn get(&mut self, schema: &SchemaRef, derive: impl FnOnce() -> Result<T>) -> Result<&T> {
         let address = Arc::as_ptr(schema).addr();
         if self.entries.len() >= self.capacity && !self.entries.contains_key(&address) {
-            // A schema that only the cache holds will never come again.
+            // A schema referenced only by the cache can never be looked up again.
             self.entries.retain(|_, (schema, _)| Arc::strong_count(schema) > 1);
             if self.entries.len() * 2 >= self.capacity {
                 self.entries.clear();

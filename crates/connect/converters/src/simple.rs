@@ -135,7 +135,7 @@ impl HeaderConverter for BinaryConverter {
             (Type::Int32, Value::Int32(number)) => Bytes::copy_from_slice(&number.to_be_bytes()),
             (Type::Int64, Value::Int64(number)) => Bytes::copy_from_slice(&number.to_be_bytes()),
             (Type::Float32, Value::Float32(number)) => Bytes::copy_from_slice(&number.to_be_bytes()),
-            // Java gives every double that is not a number the same bits.
+            // Java serializes every NaN with the same bits.
             (Type::Float64, Value::Float64(number)) if number.is_nan() => Bytes::from_static(&[0x7f, 0xf8, 0, 0, 0, 0, 0, 0]),
             (Type::Float64, Value::Float64(number)) => Bytes::copy_from_slice(&number.to_be_bytes()),
             (_, other) => {

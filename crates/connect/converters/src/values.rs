@@ -1,4 +1,4 @@
-//! Writes a value as text and guesses it back, which is what `SimpleHeaderConverter` does.
+//! Formats values as strings and infers their types when parsing, for `SimpleHeaderConverter`.
 //!
 //! Source: `Values.convertToString` and `Values.parseString`.
 //!
@@ -42,7 +42,6 @@ impl HeaderConverter for SimpleHeaderConverter {
     }
 }
 
-/// Returns the milliseconds since the epoch of a date, a time or a timestamp.
 pub fn epoch_ms(value: &Value) -> Option<i64> {
     match *value {
         Value::Date(days) => Some(i64::from(days) * DAY_MS),
@@ -129,7 +128,7 @@ impl<'a> Tokens<'a> {
         Some(token).filter(|token| !token.is_empty())
     }
 
-    /// Passes over blank tokens, and over the next one if it is this word.
+    /// Skips blank tokens, and consumes the next token if it equals `word`.
     fn eat(&mut self, word: &str) -> bool {
         let mut ahead = *self;
         let mut token = ahead.token().map(trim);

@@ -1,4 +1,4 @@
-//! Tells the ledger of the negative zeros that `JsonConverter` reads as 0, as Java's does.
+//! Records in the ledger the negative zeros that `JsonConverter` reads as 0, as Java's does.
 
 use ottla_connect_api::Value;
 use ottla_connect_api::internal::{Discrepancy, row_of, table_of};
@@ -6,7 +6,7 @@ use ottla_java::json::Json;
 
 use crate::nulls::given_row;
 
-/// `value` is what the converter has made of `json`.
+/// Finds the negative zeros that became 0 when `json` was converted to `value`.
 pub(crate) fn lost_signs(topic: &str, json: &Json<'_>, value: &Value, found: &mut Vec<Discrepancy>) {
     let Some(row) = row_of(value) else { return };
     for (cell, field) in row.values().iter().zip(row.schema().fields()).filter(|(cell, _)| has_zero(cell)) {
@@ -18,7 +18,7 @@ pub(crate) fn lost_signs(topic: &str, json: &Json<'_>, value: &Value, found: &mu
     }
 }
 
-/// The bits tell 0 from -0.
+/// Compares bits, to distinguish 0 from -0.
 fn has_zero(value: &Value) -> bool {
     match value {
         Value::Float32(number) => number.to_bits() == 0,

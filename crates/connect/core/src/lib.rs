@@ -1,4 +1,4 @@
-//! What the herder and the worker of Kafka Connect both use: worker and connector [`config`]s, the
+//! Code shared by the Kafka Connect herder and worker: worker and connector [`config`]s, the
 //! registry of [`plugins`], and [`storage`] in the internal topics.
 
 pub mod config;

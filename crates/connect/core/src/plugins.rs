@@ -1,4 +1,4 @@
-//! The classes that this program has, and the names under which a config finds them.
+//! The registry of built-in plugins, looked up by class name or alias.
 //!
 //! Source: `Plugins`, `PluginUtils.computeAliases`, `PluginType`.
 
@@ -10,10 +10,9 @@ use ottla_connect_api::{ConnectError, Plugin, Properties, Result};
 use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::SharedSort;
 
-/// The version of every plugin.
 pub const PLUGIN_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The beginnings of the classes of optional connectors, each with its Cargo feature.
+/// Class name prefixes of optional connectors, each with its Cargo feature.
 const FEATURES: &[(&str, &str)] = &[
     ("io.confluent.connect.aws.", "aws"),
     ("io.confluent.connect.s3.", "aws"),
@@ -116,7 +115,7 @@ impl Plugins {
         self.search(name, &|it| it == ty, ty.suffix())
     }
 
-    /// Returns whether a name is that of no connector here, and not even a mistake for one.
+    /// Returns whether a name is neither a built-in connector nor a likely typo of one.
     pub fn is_unlike_any_connector(&self, name: &str) -> bool {
         let (name, accepts) = (name.trim(), &PluginType::is_connector);
         !self.of_types(accepts).any(|plugin| has_short_name(plugin, name))
@@ -156,7 +155,7 @@ impl Plugins {
             return Lack::Feature(feature);
         }
         let known = Vec::from_iter(self.of_types(accepts).flat_map(classes).flat_map(|class| [class, without_package(class)]));
-        // A shell takes `$Value` for a variable. The closest class would be the one for keys.
+        // A shell expands `$Value`, and the closest match would then be the `$Key` class.
         if let Some(class) = known.iter().filter_map(|class| class.strip_suffix("$Value")).find(|class| is_named(class, name)) {
             return Lack::Suffix(class);
         }
@@ -164,7 +163,6 @@ impl Plugins {
     }
 }
 
-/// Why no plugin has a name.
 enum Lack {
     /// The program was built without this feature.
     Feature(&'static str),

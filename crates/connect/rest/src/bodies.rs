@@ -1,6 +1,6 @@
 //! Reads the JSON of requests, and of the files that describe a connector.
 //!
-//! Invariant: an error names keys and places, never a value, which may be a secret.
+//! Invariant: an error names keys and positions, never a value, which may be a secret.
 //!
 //! Source: `CreateConnectorRequest`, `ConnectorOffsets`, `ConnectStandalone`.
 
@@ -65,7 +65,6 @@ pub fn named(name: &str, mut config: Properties) -> Result<Properties, String> {
     }
 }
 
-/// The state that a user wants a connector to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetState {
     Started,
@@ -84,11 +83,10 @@ impl TargetState {
     }
 }
 
-/// A connector that is to be created.
 #[derive(Clone)]
 pub struct NewConnector {
     pub name: String,
-    /// It has the key `name`.
+    /// Includes the key `name`.
     pub config: Properties,
     pub initial_state: Option<TargetState>,
 }
@@ -181,7 +179,7 @@ pub fn tables(json: &[u8]) -> Result<Vec<String>, String> {
     tables.filter(|tables| !tables.is_empty() && fields.is_empty()).ok_or_else(|| r#"The body must be {"tables":[NAME,…]}"#.to_owned())
 }
 
-/// Returns whether a body says nothing. Some clients send `{}` or `null` in the place of none.
+/// Returns whether a body is empty. Some clients send `{}` or `null` instead of no body.
 pub fn is_blank(json: &[u8]) -> bool {
     json.trim_ascii().is_empty() || serde_json::from_slice::<Option<JsonMap>>(json).is_ok_and(|it| it.is_none_or(|it| it.is_empty()))
 }

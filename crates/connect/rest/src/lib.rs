@@ -1,5 +1,5 @@
-//! What a worker of Kafka Connect and the clients of its REST API share, so that a client needs no
-//! worker: the bodies of requests, and which values are secrets.
+//! Request bodies and secret masking for the Kafka Connect REST API. Shared by the worker and its
+//! clients, so that clients do not depend on the worker.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
@@ -11,20 +11,19 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub const DEFAULT_PORT: u16 = 8083;
 
-/// How a connector's config would fare in this program.
+/// Whether and how a connector config would run natively.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fit {
-    /// The plugins that it names and this program lacks. With one, nothing else is checked.
+    /// The required plugins that are not built in. If there are any, nothing else is checked.
     pub lacking: Vec<String>,
-    /// Why this program would refuse it.
     pub errors: Vec<String>,
-    /// What would be otherwise than in Java.
+    /// How the behavior would differ from Java's.
     pub differences: Vec<String>,
 }
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Returns a name as one segment of a path.
+/// Percent-encodes a name as a URL path segment.
 pub fn encoded(name: &str) -> String {
     utf8_percent_encode(name, RESERVED).to_string()
 }

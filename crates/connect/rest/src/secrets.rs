@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use ottla_wire::internal::SharedSort;
 
-/// What stands for a secret.
+/// The placeholder for a masked secret.
 pub const HIDDEN: &str = "[hidden]";
 
-/// The endings of the names of secrets, for the keys that no plugin defines.
+/// Key suffixes that indicate a secret, for keys that no plugin defines.
 const SECRET_ENDINGS: &[&str] = &[
     "password",
     "passphrase",
@@ -34,14 +34,14 @@ const SECRET_ENDINGS: &[&str] = &[
 /// The parameters in which web services take a token.
 const TOKEN_PARAMETERS: [&str; 11] =
     ["key", "api-key", "accesskey", "access_key", "access-key", "subscription-key", "auth", "code", "sig", "signature", "x-amz-signature"];
-/// A shorter `code` is rather that of a country or a product.
+/// A shorter `code` parameter is more likely a country or product code than a token.
 const MIN_CODE_BYTES: usize = 16;
 
 /// The options of a JAAS login that hold no secret.
 const PUBLIC_OPTIONS: &str = "username clientId scope tokenauth principal serviceName useKeyTab storeKey keyTab oauth.client.id \
                               oauth.token.endpoint.uri extension_logicalCluster extension_identityPoolId";
 
-/// The beginnings of the words in keys that say where and how a plugin connects.
+/// Word prefixes that mark a key as a connection setting.
 const ADDRESS_WORDS: &str = "address domain endpoint host instance mechanism port proxy region security server ssl tls uri url";
 
 /// Returns whether a setting may decide which server gets a secret, or who can read it on the way.
@@ -88,7 +88,7 @@ fn is_login_of_references(text: &str) -> bool {
     has_module && text.contains("${") && words.all(is_public)
 }
 
-/// Returns a text without the passwords of the URLs in it.
+/// Masks the passwords of the URLs in a string.
 pub fn without_logins(text: &str) -> String {
     let mut shown = String::new();
     let mut done = 0;

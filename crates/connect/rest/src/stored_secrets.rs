@@ -5,7 +5,7 @@ use serde_json::{Map, json};
 
 use crate::secrets::{HIDDEN, is_reference};
 
-/// Only a connector's plugin knows which of its keys are passwords, so all others are hidden.
+/// Returns whether a key is known not to be secret. Without the plugin, all others must be masked.
 pub fn is_harmless(key: &str) -> bool {
     ["name", "tasks.max", "topic", "topics", "topics.regex", "transforms", "predicates"].contains(&key)
         || ["connector.class", "task.class", "key.converter", "value.converter", "header.converter"].contains(&key)
@@ -17,7 +17,7 @@ pub fn without_stored_secrets(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     if let Some(algorithm) = connect_records::session_key_algorithm(key, value) {
         return Some(json!({"key": HIDDEN, "algorithm": algorithm}).to_string().into());
     }
-    // Every record of a query comes here, and nearly all leave with this line.
+    // Hot path: every record of a query passes here, and nearly all return on this line.
     let properties = connect_records::config(key, value)?;
     let (mut config, mut hides) = (Map::new(), false);
     for (name, stored) in properties {

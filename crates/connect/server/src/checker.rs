@@ -1,12 +1,11 @@
-//! Judges the configs of another cluster for `ottla connect check`. It starts no worker, and
-//! connects to nothing.
+//! Checks another cluster's configs for `ottla connect check`, offline and without a worker.
 
 use ottla_connect_api::{Plugin, Properties};
 use ottla_connect_core::config::{self, Mode, WorkerConfig};
 use ottla_connect_core::plugins::Plugins;
 use ottla_connect_rest::Fit;
 
-/// A worker that allows all that the other cluster's may have allowed.
+/// Permissive worker properties, since those of the other cluster are unknown.
 const WORKER: [(&str, &str); 8] = [
     ("bootstrap.servers", "localhost:9092"),
     ("key.converter", "JsonConverter"),
@@ -18,7 +17,7 @@ const WORKER: [(&str, &str); 8] = [
     ("exactly.once.source.support", "enabled"),
 ];
 
-/// Returns how each config would fare in a worker with these connectors.
+/// Checks each config for compatibility with a worker that has these connectors.
 pub fn check_configs(connectors: Vec<Plugin>, configs: &[Properties]) -> anyhow::Result<Vec<Fit>> {
     let properties = WORKER.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let (worker, plugins) = (WorkerConfig::new(Mode::Distributed, properties, &|_| false, false)?, Plugins::new(connectors));

@@ -25,7 +25,7 @@ use crate::server::cluster_id;
 
 /// How long a flow waits for its target at the start.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a worker looks whether it has become the leader of other configs than its own.
+/// How often a worker checks whether it leads and the stored configs differ from its own.
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub struct FlowSettings {
@@ -53,7 +53,7 @@ pub struct Flows {
 }
 
 impl Flows {
-    /// `rest` has the resolved properties of the workers' port, and `metrics` the address of the other.
+    /// `rest` configures the inter-worker listener, and `metrics` is the metrics address.
     pub fn start(
         flows: Vec<FlowSettings>,
         rest: Option<Properties>,
@@ -94,8 +94,7 @@ impl Flows {
         })
     }
 
-    /// Waits until each worker has joined its group, and the leaders among them have stored their
-    /// connectors.
+    /// Waits until all workers have joined, and the leaders have stored their connectors.
     pub fn ready(&mut self) -> Pending<'_, anyhow::Result<()>> {
         Box::pin(async move {
             // A flow that fails says so before it drops its sender.
@@ -160,7 +159,7 @@ async fn run(
     refusal.map_or(result, Err)
 }
 
-/// Returns only if a config is refused.
+/// Keeps the flow's connector configs stored. Returns only if one is rejected.
 async fn keep_configured(flow: &FlowSettings, herder: &Herder, started: &mut Option<mpsc::Sender<()>>) -> anyhow::Error {
     herder.ready().await;
     loop {
@@ -176,7 +175,7 @@ async fn keep_configured(flow: &FlowSettings, herder: &Herder, started: &mut Opt
     }
 }
 
-/// Returns whether the connectors are as the file says, or are another worker's business.
+/// Returns true once the stored connectors match the file, or another worker is responsible.
 async fn configure(flow: &FlowSettings, herder: &Herder, is_starting: bool) -> anyhow::Result<bool> {
     for (name, config) in &flow.connectors {
         let stored = herder.connector_info(name).await.ok();
@@ -187,7 +186,7 @@ async fn configure(flow: &FlowSettings, herder: &Herder, is_starting: bool) -> a
             Ok(_) => info!("{}: stored the config of {name}", flow.name()),
             Err(HerderError::Forward { .. }) => {
                 if is_starting && stored.is_some() {
-                    warn!("{}: another process leads, and its file differs and applies; restart all processes with one file", flow.name());
+                    warn!("{}: the leader process has a different file, which takes precedence; restart all processes with one file", flow.name());
                 }
                 return Ok(true);
             }

@@ -1,9 +1,8 @@
-//! The worker of Kafka Connect.
+//! The Kafka Connect server: the REST API, the herder, and the integration with Java workers.
 //!
-//! `server` starts one: `rest` takes requests, `herder` decides what runs where and keeps that in
-//! `storage`, and `worker` runs the connectors and tasks, which it makes from `plugins` and their
-//! `config`. `flows` starts several workers for MirrorMaker. `java` has Apache's workers, which run
-//! the connectors of jars, and `checker` says which connectors need them.
+//! `server` starts a worker: `rest` serves requests, and `herder` decides which jobs the crate
+//! `ottla-connect-worker` runs here. `flows` starts several workers for MirrorMaker. `java` manages
+//! Apache's workers for jar connectors, and `checker` finds the connectors that need them.
 //!
 //! Invariant: it talks to no foreign system. Connectors come from the caller.
 //! Invariant: no response shows a secret, unless the worker's properties ask for that.

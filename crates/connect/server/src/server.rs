@@ -24,9 +24,9 @@ use crate::java::{self, JavaSettings, JavaWorkers};
 use crate::rest::{self, Backend, Ports, Scope, Serving};
 
 const PAUSE: Duration = Duration::from_millis(250);
-/// How long the connector of a file waits for the end of a rebalance, or for another leader.
+/// How long storing a startup file's connector waits for a rebalance or a new leader.
 const REBALANCE_PATIENCE: Duration = Duration::from_secs(60);
-/// How long it waits for Java's worker.
+/// How long storing a startup file's connector waits for the Java worker.
 const JAVA_PATIENCE: Duration = Duration::from_secs(120);
 
 pub struct Settings {
@@ -34,7 +34,7 @@ pub struct Settings {
     pub properties: Properties,
     /// The connectors. The worker adds the converters and Kafka's transforms.
     pub plugins: Vec<Plugin>,
-    /// Who may log in, if the properties name nobody.
+    /// The fallback users, if the properties define none.
     pub users: Option<Users>,
     /// How long the start tries to reach a broker.
     pub broker_timeout: Duration,
@@ -44,7 +44,7 @@ pub struct Settings {
     pub like_kafka: bool,
 }
 
-/// A worker that answers on its ports.
+/// A running Connect worker with its REST API.
 pub struct Server {
     backend: Arc<Backend>,
     serving: Serving,
@@ -57,8 +57,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Returns when the ports are open. They come first, so that a start that cannot succeed creates no
-    /// topic.
+    /// Returns once the ports are open. They are bound first, so a failed start creates no topic.
     ///
     /// The caller goes on to [`Server::apply`] each of `connectors`. Until then, their tasks do no
     /// work with another config.
@@ -115,7 +114,7 @@ impl Server {
         })
     }
 
-    /// Creates a connector, or gives it this config if it has another.
+    /// Creates a connector, or updates it if its config differs.
     pub fn apply<'a>(&'a self, connector: &'a NewConnector) -> Pending<'a, anyhow::Result<()>> {
         Box::pin(async move {
             let began = Instant::now();
@@ -125,7 +124,7 @@ impl Server {
                     break;
                 }
                 match self.serving.store(connector, stored.is_some()).await {
-                    Ok(()) if stored.is_some() => info!("replaced the config of the connector {} by that of its file", connector.name),
+                    Ok(()) if stored.is_some() => info!("replaced the config of the connector {} with the one in its file", connector.name),
                     Ok(()) => info!("created the connector {}", connector.name),
                     Err((StatusCode::CONFLICT, _)) if began.elapsed() < REBALANCE_PATIENCE => {
                         sleep(PAUSE).await;
@@ -152,7 +151,6 @@ impl Server {
         }
     }
 
-    /// Returns the line for standard output that says that the worker is ready.
     pub fn ready_line(&self) -> Pending<'_, String> {
         Box::pin(async move {
             let mut count = self.backend.herder.connectors().await.map_or(0, |names| names.len());
@@ -178,7 +176,7 @@ impl Server {
             .collect()
     }
 
-    /// Returns the URL of its first port.
+    /// Returns the URL of the first listener.
     pub fn url(&self) -> &str {
         self.urls.split(',').next().unwrap_or_default()
     }
@@ -225,7 +223,7 @@ async fn run(
     }
 }
 
-/// Waits for the brokers, which often start at the same time. A refused login ends the wait.
+/// Waits for the brokers, which often start concurrently. Fails on an authentication error.
 pub(crate) async fn cluster_id(config: &WorkerConfig, patience: Duration) -> anyhow::Result<String> {
     let client = client_config(ClientKind::Admin, &config.client_properties(ClientKind::Admin))?;
     let (began, mut has_warned) = (Instant::now(), false);

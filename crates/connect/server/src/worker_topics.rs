@@ -8,7 +8,6 @@ use ottla_connect_core::storage::InternalTopic;
 use crate::java::topics_of_child;
 use crate::rest::is_rest_key;
 
-/// What a worker's properties say about its topics.
 pub struct WorkerTopics {
     /// The properties of an admin client.
     pub admin: Properties,

@@ -1,16 +1,15 @@
-//! Completes the properties of a worker, so that it runs without a file.
+//! Default worker properties, so that a worker can run without a properties file.
 
 use ottla_connect_api::Properties;
 
 pub(crate) const CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
-/// Not the `connect-cluster` of Kafka's sample file: a worker that is started for a try must not join
-/// Java's workers, and take tasks whose plug-ins it lacks.
+/// Not the `connect-cluster` of Kafka's sample file: a trial worker must not join Java's workers,
+/// and take tasks whose plug-ins it lacks.
 const GROUP: &str = "ottla-connect";
-/// Each key of a topic, and what follows the group in its default.
+/// Each internal topic's key, and the suffix appended to the group id for its default.
 const TOPICS: [(&str, &str); 3] =
     [("config.storage.topic", "configs"), ("offset.storage.topic", "offsets"), ("status.storage.topic", "status")];
 
-/// Returns whether properties are those of a standalone worker.
 pub(crate) fn is_standalone(properties: &Properties) -> bool {
     properties.contains_key("offset.storage.file.filename") && !names_topics(properties)
 }
@@ -40,10 +39,10 @@ pub(crate) fn complete(properties: &mut Properties, is_standalone: bool) {
     }
 }
 
-/// Gives the properties of a client to the worker itself, and to the clients of its tasks.
+/// Applies client properties to the worker itself and to its tasks' clients.
 pub(crate) fn for_all_clients(client: &Properties) -> Properties {
     let mut all = Properties::new();
-    // A file for the tools may have these, which would be the worker's own.
+    // A CLI config file may set these, but here they would change the worker's identity.
     for (key, value) in client.iter().filter(|(key, _)| !["group.id", "client.id"].contains(&key.as_str())) {
         let is_shared = key == "bootstrap.servers" || key.starts_with("config.providers");
         let prefixes: &[&str] = if is_shared { &[""] } else { &["", "producer.", "consumer.", "admin."] };

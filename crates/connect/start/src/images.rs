@@ -12,7 +12,7 @@ use tracing::warn;
 
 use crate::defaults::{self, CONVERTER};
 
-/// Users set its level with those of the worker.
+/// Shares the worker's logger prefix, so that one level setting covers both.
 const LOGGER: &str = "ottla_connect::images";
 /// Each variable of Debezium's image, its key, and the image's default if it differs from ours or
 /// replaces a `CONNECT_` variable.
@@ -35,7 +35,7 @@ const DEBEZIUM: [(&str, &str, Option<&str>); 12] = [
 const CERTIFICATES: &str = "/opt/kafka/connect-certs";
 const PASSWORDS: &str = "/opt/kafka/connect-password";
 
-/// What a container has.
+/// Access to the container's environment variables and files.
 pub(crate) struct Container<'a> {
     variable: &'a dyn Fn(&str) -> Option<String>,
     file: &'a dyn Fn(&str) -> std::io::Result<String>,
@@ -52,8 +52,7 @@ impl Container<'_> {
         }
     }
 
-    /// Returns the address to advertise in place of one of the other images. They do not advertise
-    /// the bare name of the host, because other pods cannot resolve it.
+    /// Returns the IP to advertise, as those images do: other pods cannot resolve the hostname.
     pub(crate) fn address(&self) -> Option<Ipv4Addr> {
         self.get("CONFIG_STORAGE_TOPIC").or_else(|| self.get("KAFKA_CONNECT_CONFIGURATION"))?;
         let (name, hosts) = (self.get("HOSTNAME")?, (self.file)("/etc/hosts").ok()?);
@@ -71,7 +70,7 @@ impl Container<'_> {
             all.extend(own);
             return Ok(all);
         }
-        // Debezium's image requires this variable. The names of the others could be anybody's.
+        // Debezium's image requires this variable. Its other names are too generic to detect it by.
         let has_debeziums_brokers = self.get("BOOTSTRAP_SERVERS").is_some() && !own.contains_key("bootstrap.servers");
         if self.get("CONFIG_STORAGE_TOPIC").is_some() && (has_debeziums_brokers || !own.contains_key("config.storage.topic")) {
             self.add_debeziums(&mut own)?;
@@ -157,7 +156,7 @@ impl Container<'_> {
         Ok(Some(texts.join("\n")))
     }
 
-    /// Returns the files of a path such as `ca/*.crt`. As in a shell, a path without any stays.
+    /// Expands a glob such as `ca/*.crt`. As in a shell, one without matches is kept.
     fn expanded(&self, path: String) -> Vec<String> {
         let Some((folder, (before, after))) = path.rsplit_once('/').and_then(|(folder, name)| Some((folder, name.split_once('*')?))) else {
             return vec![path];
@@ -178,7 +177,7 @@ mod tests {
         text.split(' ').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     }
 
-    /// Each file holds its own path.
+    /// In this fake container, each file's content is its own path.
     fn completed(variables: &str, own: &str) -> Result<Properties> {
         let variables = pairs(variables);
         let folder = &|_: &str| Ok(["..data", "ca.crt", "ca.p12", "old.crt"].map(str::to_owned).to_vec());

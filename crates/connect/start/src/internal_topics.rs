@@ -31,7 +31,6 @@ pub fn command() -> Command {
     args::with_general_args(command.arg(args::file("worker-config", "Worker properties file")))
 }
 
-/// Runs the command with the arguments after its name.
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let mut session = Session::of_process("connect-internal-topics".to_owned(), Exit::FAILURE);
     let (result, failure) = match read(&mut session, words) {

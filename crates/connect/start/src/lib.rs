@@ -1,7 +1,8 @@
-//! The commands that start workers of Kafka Connect.
+//! The entry points that start Kafka Connect workers and MirrorMaker.
 //!
-//! `worker` runs one, alone or beside a broker, and `images` and `defaults` complete its properties.
-//! [`mirror_maker`] runs one for each flow of a file. [`internal_topics`] prepares their topics.
+//! `worker` runs one, alone or embedded in a broker, and `images` and `defaults` complete its
+//! properties. [`mirror_maker`] runs one for each flow of a file. [`internal_topics`] prepares
+//! their topics.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

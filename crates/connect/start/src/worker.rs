@@ -1,4 +1,4 @@
-//! The two ways to run a worker: `ottla connect`, and beside a broker.
+//! Runs a worker, either as `ottla connect` or embedded in a broker.
 //!
 //! Standard output gets one line, when the worker is ready and has the connectors of its files. If it
 //! cannot start, standard error gets the reason in one line.
@@ -36,7 +36,6 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
 const VARIABLES: &str = "CONNECT_";
 const LOGGER: &str = "ottla_connect::server";
 
-/// The file of a connector was refused.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct OfFile(String);
@@ -81,7 +80,7 @@ fn start(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_ka
     result
 }
 
-/// A pipe, as in `<(envsubst < FILE)`, can be read only once, so it counts as the worker's.
+/// A pipe, as in `<(envsubst < FILE)`, can be read only once, so assume a worker file.
 fn is_of_connector(path: &str) -> bool {
     let Some(bytes) = std::path::Path::new(path).is_file().then(|| std::fs::read(path).ok()).flatten() else { return false };
     json_in_file(&bytes).is_some() || properties::read(&bytes).is_ok_and(|file| file.properties.contains_key("connector.class"))
@@ -119,7 +118,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
         securing::overlay(&mut all, [(key.trim().to_owned(), value.to_owned())].into())?;
     }
     if !options.has("from-environment") {
-        // A REST extension that only reports must not count as a login.
+        // A monitoring-only REST extension must not count as authentication.
         let mut in_effect = all.clone();
         drop_reporting_classes(&mut in_effect);
         securing::check_unread_variables(VARIABLES, &in_effect, "add --from-environment")?;

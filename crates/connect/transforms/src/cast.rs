@@ -148,8 +148,7 @@ fn parse(text: &str, ty: &Type) -> Option<Value> {
     })
 }
 
-/// Converts as Java's `Number` does: an integer wraps around, and a float stops at the range of a
-/// long or an int.
+/// Converts like Java's `Number`: integers wrap, and floats saturate at the long or int range.
 pub(crate) fn cast_number(value: &Value, ty: &Type) -> Option<Value> {
     let long = match (value, ty) {
         (Value::Float32(number), _) => return cast_number(&Value::Float64((*number).into()), ty),

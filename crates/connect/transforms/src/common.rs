@@ -1,5 +1,4 @@
-//! What the transforms share: their keys, their demands on a value, and the rebuilding of structs
-//! and maps.
+//! Helpers shared by transforms: config keys, type requirements, and rebuilding structs and maps.
 //!
 //! Source: `Requirements`, `SchemaUtil`.
 
@@ -13,7 +12,7 @@ use ottla_data::maps::{self, Entries};
 pub(crate) const REPLACE_NULL: ConfigKey =
     ConfigKey::new("replace.null.with.default", ConfigType::Boolean, "Whether a null becomes the default of its field.").default("true");
 
-/// What a transform makes of a null whose field has a default.
+/// How a transform treats a null whose field has a default.
 #[derive(Clone, Copy)]
 pub(crate) enum Nulls {
     Kept,
@@ -32,7 +31,7 @@ impl Nulls {
         }
     }
 
-    /// Takes a struct apart.
+    /// Returns a struct's field values.
     pub(crate) fn values(self, fields: Struct) -> Vec<Value> {
         let schema = fields.schema().clone();
         fields.into_values().into_iter().zip(schema.fields()).map(|(value, field)| self.value(field, value)).collect()

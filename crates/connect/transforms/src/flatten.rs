@@ -49,7 +49,7 @@ impl OneSided for Flatten {
     }
 }
 
-/// Makes the joined names of one record.
+/// Builds the flattened field names of one record.
 struct Names<'a> {
     delimiter: &'a str,
     bytes: usize,

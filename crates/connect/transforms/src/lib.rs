@@ -24,8 +24,7 @@ use ottla_connect_api::{ConfigDef, Plugin};
 
 use crate::common::{OnSide, Side};
 
-/// Returns the transforms and predicates. Making an instance is cheap, and finds what is wrong with
-/// a config beyond what its definition checks.
+/// Returns the transforms and predicates. Instantiating one is cheap, and fully checks its config.
 pub fn plugins() -> Vec<Plugin> {
     let mut plugins = Vec::new();
     macro_rules! add {

@@ -1,5 +1,4 @@
-//! Matches and rewrites the names of topics by Java's regular expressions, with Connect's errors
-//! and its limit on a name.
+//! Matches and rewrites topic names with Java-style regular expressions.
 
 use ottla_connect_api::{ConnectError, Result};
 pub use ottla_wire::internal::java::regex::Replacement;
@@ -37,7 +36,7 @@ impl Pattern {
     }
 }
 
-/// Refuses a topic that a router is about to make. Each of a chain of routers can double it.
+/// Limits the length of a routed topic name, which each router in a chain can double.
 pub(crate) fn check_topic_bytes(bytes: usize) -> Result<()> {
     const MAX_TOPIC_BYTES: usize = 64 << 10;
     if bytes > MAX_TOPIC_BYTES {
@@ -48,7 +47,7 @@ pub(crate) fn check_topic_bytes(bytes: usize) -> Result<()> {
     Ok(())
 }
 
-/// It would strike every record of the topic, so it is not an error of the data.
+/// Not a data error, because it would affect every record of the topic.
 fn too_slow(topic: &str) -> ConnectError {
     ConnectError::config(format!("The regular expression takes too long to match the topic {topic}. Simplify it."))
 }

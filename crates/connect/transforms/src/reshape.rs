@@ -1,5 +1,4 @@
-//! The transforms that arrange fields and leave their values alone: `HoistField`, `ReplaceField`,
-//! `SetSchemaMetadata` and `ValueToKey`.
+//! The transforms `HoistField`, `ReplaceField`, `SetSchemaMetadata` and `ValueToKey`.
 
 use std::collections::{HashMap, HashSet};
 

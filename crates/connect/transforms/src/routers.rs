@@ -15,7 +15,7 @@ pub(crate) const REGEX_KEYS: &[ConfigKey] = &[
 pub(crate) struct RegexRouter {
     pattern: Pattern,
     replacement: Replacement,
-    /// The last topic and what it became. Records come in runs of one topic.
+    /// Caches the last topic and its replacement, as records arrive in runs of one topic.
     last: Option<(Arc<str>, Arc<str>)>,
 }
 

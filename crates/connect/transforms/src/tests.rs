@@ -88,7 +88,7 @@ fn regular_expressions_are_those_of_java() {
     }
 }
 
-/// Returns what a transform makes of a value, unless it refuses its config or the value.
+/// Applies a transform to a value. Returns `None` if it rejects its config or the value.
 fn converted(class: &str, config: serde_json::Value, value: impl Into<Value>) -> Option<Value> {
     let record = Record::new("t", Data::default(), Data::schemaless(value));
     Some(transform(class, &config).ok()?.apply(record, None).ok()??.value.value)

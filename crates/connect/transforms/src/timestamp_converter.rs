@@ -32,7 +32,7 @@ struct Conversion {
     target: Schema,
     pattern: String,
     format: SimpleDateFormat,
-    /// This many Unix units take this many milliseconds.
+    /// The ratio of the Unix time unit to milliseconds, as (units, milliseconds).
     unix: (i64, i64),
 }
 

@@ -1,7 +1,6 @@
-//! What an exactly-once source does after the brokers have refused a record of its transaction.
+//! Handles an exactly-once source's transaction that was aborted by a rejected record.
 //!
-//! A consumer that reads uncommitted records, as most do, gets those of each aborted try. So a task
-//! tries again only when that can succeed.
+//! `read_uncommitted` consumers see each aborted attempt, so retry only if it can succeed.
 //!
 //! Differs: Java fails the task.
 
@@ -17,8 +16,7 @@ fn refusals(outcomes: &[Outcome]) -> impl Iterator<Item = (&str, &ClientError)> 
     outcomes.iter().flat_map(|outcome| outcome.refusals.iter().map(move |refusal| (outcome.topic_of(refusal), &refusal.error)))
 }
 
-/// Returns the task's error, if a record was refused. One refusal fails the waiting records of all
-/// topics, and these are not to blame.
+/// Returns the root cause of a rejection, which also fails the pending records of all topics.
 pub(super) fn cause(outcomes: &[Outcome]) -> Option<ConnectError> {
     let culprits = || refusals(outcomes).filter(|(_, error)| !error.is_of_transaction());
     if let Some((topic, error)) = culprits().find(|(_, error)| is_of_bad_record(error)) {
@@ -30,7 +28,7 @@ pub(super) fn cause(outcomes: &[Outcome]) -> Option<ConnectError> {
     }
 }
 
-/// Returns the topics among which one has denied the right to write.
+/// Returns the topics that may have caused an authorization failure.
 pub(super) fn suspects(outcomes: &[Outcome]) -> Vec<String> {
     let denied = refusals(outcomes).filter(|(_, error)| error.is(ErrorCode::TopicAuthorizationFailed));
     denied.map(|(topic, _)| topic).collect_set().into_iter().map(str::to_owned).collect()
@@ -55,7 +53,7 @@ pub(super) async fn check_rights(producer: &Producer, topics: &[String]) -> Resu
     Ok(())
 }
 
-/// A broker that describes a topic without listing that right does not tell the others either.
+/// Trusts the authorized operations only if they list Describe, which evidently is allowed.
 fn lacks_write(operations: i32) -> bool {
     let has = |operation: AclOperation| operations & (1 << operation.code()) != 0;
     has(AclOperation::Describe) && !has(AclOperation::Write)

@@ -1,5 +1,4 @@
-//! Decides whether a connector or task may start: it needs a seat, and must not have ended this
-//! worker twice.
+//! Admission control: a job needs a free slot, and must not have crashed this worker twice.
 
 use ottla_connect_api::ConnectError;
 use ottla_connect_rest::bodies::TargetState;
@@ -8,7 +7,7 @@ use super::control::Order;
 use super::run::Run;
 use super::seats::Seat;
 
-/// Returns the seat for one try, or `None` if it has got another order than to run.
+/// Acquires a slot for one run. Returns `None` if the job should no longer run.
 pub(super) async fn admit(run: &Run) -> Option<Seat> {
     let (subject, other_order) = (&run.reporter.subject, run.control.other_than(Order::Have(TargetState::Started)));
     if let Some(reason) = run.job.set_aside() {
@@ -21,7 +20,7 @@ pub(super) async fn admit(run: &Run) -> Option<Seat> {
     match run.shared.seats.try_take(subject) {
         Ok(seat) => Some(seat),
         Err(reason) => {
-            run.reporter.fail(&ConnectError::failed(reason), "it starts by itself when there is room");
+            run.reporter.fail(&ConnectError::failed(reason), "it starts automatically when a slot is free");
             tokio::select! {
                 biased;
                 _ = other_order => None,

@@ -1,13 +1,13 @@
-//! Finds the offsets with which a source begins, which must not wait for the next commit.
+//! Detects a source's initial offsets, which must be stored before the next regular commit.
 //!
-//! A source that begins "now", or with a snapshot, first returns that place without records. If a
-//! crash took it, the next task would begin at a later place, and miss the changes between the two.
+//! A source that starts from "now" or with a snapshot first returns that position without records.
+//! If a crash lost it, the next task would start later and miss the changes in between.
 //!
 //! Differs: Java has no offset before the first record.
 
 use ottla_connect_api::{Offsets, SourceBatch};
 
-/// The partitions that have begun, until the first batch with both records and offsets.
+/// The partitions seen so far. Tracking ends at the first batch with records and offsets.
 pub(super) struct Beginnings(Option<Offsets>);
 
 impl Beginnings {
@@ -15,7 +15,7 @@ impl Beginnings {
         Beginnings(Some(Offsets::default()))
     }
 
-    /// Returns whether this batch, the task's next one, says where a partition begins.
+    /// Returns whether the task's next batch carries a partition's initial offset.
     pub(super) fn has_new(&mut self, batch: &SourceBatch) -> bool {
         if !batch.records.is_empty() && !batch.offsets.is_empty() {
             self.0 = None;

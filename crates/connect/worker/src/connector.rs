@@ -18,7 +18,7 @@ const TASK_LIMIT: &str = "connector.tasks.max";
 /// Each task has a copy of its connector's config, which every worker keeps.
 const MAX_TASK_CONFIGS_BYTES: usize = 64 << 20;
 
-/// Returns when the connector fails, or gets another order than to run.
+/// Runs the connector until it fails or is told to pause, stop or shut down.
 pub(super) async fn run(run: &Run, config: &ConnectorConfig) -> Result<()> {
     tokio::select! {
         biased;
@@ -37,7 +37,7 @@ async fn divide_work(run: &Run, config: &ConnectorConfig) -> Result<()> {
     let (limit, mut reported) = (config.worker.values().count(TASK_LIMIT), None);
     let config_bytes: usize = run.connector_config.iter().map(|(key, value)| key.len() + value.len()).sum();
     loop {
-        // Many connectors make as many configs as they may, and others need only a few of them.
+        // Many connectors generate as many configs as allowed, while others need only a few.
         match connector.task_configs(&own, &context, max_tasks.min(limit + 1)).await {
             Ok(extras) if extras.len() > limit => {
                 return Err(ConnectError::config(format!(
@@ -66,7 +66,7 @@ async fn divide_work(run: &Run, config: &ConnectorConfig) -> Result<()> {
                     reported = Some(configs);
                 }
             }
-            Err(error) if reported.is_some() => run.reporter.warn(&format!("its tasks stay as they are for now: {error}")),
+            Err(error) if reported.is_some() => run.reporter.warn(&format!("keeping the current task configs for now: {error}")),
             Err(error) => return Err(error),
         }
         let Some(interval) = connector.refresh_interval(&own) else { return Err(connector.raised_error(&own).await) };

@@ -1,4 +1,4 @@
-//! What a running connector or task has been told to do.
+//! The commands that control a running connector or task.
 
 use ottla_connect_rest::bodies::TargetState;
 use tokio::sync::watch;
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Have(TargetState),
-    /// From this moment on, a task waits no longer for its records, and commits what it has.
+    /// Shut down. At the deadline, a task stops waiting for its records and commits.
     End(Instant),
 }
 
@@ -27,7 +27,7 @@ impl Control {
         matches!(self.order(), Order::End(_))
     }
 
-    /// Waits for an order that `is_awaited` accepts. A worker that is gone has ordered the end.
+    /// Waits for a command that matches `is_awaited`. A dropped worker means shutdown.
     async fn until(&self, is_awaited: impl FnMut(&Order) -> bool) -> Order {
         self.0.clone().wait_for(is_awaited).await.map_or_else(|_| Order::End(Instant::now()), |order| *order)
     }
@@ -40,14 +40,14 @@ impl Control {
         self.until(|order| matches!(order, Order::End(_))).await;
     }
 
-    /// Waits until a task that is ending has no more time for its records.
+    /// Waits until the shutdown deadline has passed.
     pub(super) async fn overdue(&self) {
         if let Order::End(moment) = self.until(|order| matches!(order, Order::End(_))).await {
             tokio::time::sleep_until(moment).await;
         }
     }
 
-    /// Returns the result of a step, unless the end is ordered first.
+    /// Runs `step`. Returns `None` if shutdown is requested first.
     pub(super) async fn unless_ending<T>(&self, step: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;

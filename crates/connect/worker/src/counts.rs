@@ -1,4 +1,4 @@
-//! What a task has done since it came to this worker. Its restarts after a failure reset nothing.
+//! A task's counters since it was assigned to this worker. They survive automatic restarts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

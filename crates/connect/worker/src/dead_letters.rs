@@ -2,10 +2,10 @@
 //!
 //! Source: `DeadLetterQueueReporter`.
 //!
-//! Differs: if Java cannot write a dead letter, it logs that and loses the record. Here a letter that
-//! is too large gives way to one that says where the record is, and any other error fails the task.
-//! Java's letter has its record's time, so retention deletes that of an old record at once. Java also
-//! fails if the cluster has fewer brokers than the topic should have replicas.
+//! Differs: if Java cannot write a dead letter, it logs that and loses the record. Here an
+//! oversized one is replaced by a pointer to the record, and other errors fail the task. Java keeps
+//! the record's timestamp, so retention deletes an old record's dead letter at once. Java also
+//! fails if the replication factor exceeds the number of brokers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,20 +31,20 @@ use super::status::TaskId;
 use super::topics::{connect_admin, create, is_missing};
 
 const MAX_UNCONFIRMED: usize = 1000;
-/// How long a letter may take before the task looks for the queue, and its status says so.
+/// How long a write may take before the task warns and checks that the queue exists.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The limit of a new queue and of its producer. That of the sink's topics would not do, because a
-/// letter has more headers, and its record may have been compressed.
+/// The size limit of a new queue and its producer. The input topics' limit is too low, because a
+/// dead letter has extra headers and the original may have been compressed.
 const MAX_LETTER_BYTES: &str = "67108864";
-/// How far from the present a record's time may be to become that of its letter.
+/// A dead letter keeps the original timestamp only if that is this close to now.
 const MAX_TIME_SHIFT_MS: u64 = 60_000;
-/// The most bytes of an error's message in a letter that has to be small.
+/// The maximum error message length in the substitute for an oversized dead letter.
 const SHORT_MESSAGE: usize = 200;
-/// How many of the first headers of [`Facts::headers`] say whose record it is, and where.
+/// How many leading [`Facts::headers`] identify the connector and the record's position.
 const PLACE_HEADERS: usize = 4;
 const HEADERS: &str = "__connect.errors.";
 
-/// What a letter tells about its record.
+/// The error context that a dead letter's headers carry.
 struct Facts {
     origin: Origin,
     timestamp: i64,
@@ -85,7 +85,7 @@ pub(super) struct DeadLetters {
     like_kafka: bool,
     is_compacted: bool,
     reporter: Arc<Reporter>,
-    /// `None` if the sink stops at a bad record, whose letter is then only a copy.
+    /// `None` if the sink fails on bad records, so that none is skipped.
     ledger: Option<Arc<TaskLedger>>,
     unconfirmed: Vec<(Delivery, Facts)>,
     pub(super) has_failed: bool,
@@ -175,15 +175,15 @@ impl DeadLetters {
         Ok(())
     }
 
-    /// Waits for a letter. The producer would wait for ever if the queue has been deleted, which only
-    /// a new task creates again.
+    /// Waits for a dead letter's acknowledgement. The producer would wait forever if the queue was
+    /// deleted, and only a new task re-creates it.
     async fn arrival(&self, delivery: Delivery) -> Result<(), ClientError> {
         let (mut delivered, cluster) = (std::pin::pin!(delivery.wait()), self.producer.cluster());
         loop {
             if let Ok(result) = timeout(PATIENCE, &mut delivered).await {
                 return result.map(drop);
             }
-            self.reporter.warn(&format!("it waits until the brokers take a dead letter in {}", self.topic));
+            self.reporter.warn(&format!("waiting for the brokers to acknowledge a dead letter in {}", self.topic));
             cluster.expire_topic(&self.topic);
             let found = timeout(PATIENCE, cluster.topic(&self.topic, AutoCreate::Never)).await;
             if let Ok(Err(error)) = found
@@ -194,8 +194,8 @@ impl DeadLetters {
         }
     }
 
-    /// Replaces a letter that is too large with one that has only the facts, or else only its
-    /// record's place. All facts may take more room than a small record.
+    /// Replaces an oversized dead letter with just its error context or, if that is still too
+    /// large, just the record's position.
     async fn substitute(&mut self, mut facts: Facts, error: &ClientError) -> Result<()> {
         if !is_too_large(error) {
             return Err(self.unwritten(error));
@@ -220,7 +220,7 @@ impl DeadLetters {
 
     async fn write_small(&self, facts: &Facts, mut headers: Vec<RecordHeader>) -> Result<(), ClientError> {
         headers.push(header("omitted.bytes", facts.bytes.to_string()));
-        // A compacted queue takes no letter without a key.
+        // A compacted topic rejects records without a key.
         let key = format!("{}@{}", facts.origin.partition, facts.origin.offset);
         let letter = ProducerRecord { topic: &self.topic, key: Some(key.as_bytes()), headers: &headers, ..ProducerRecord::default() };
         let delivery = self.producer.send(letter).await?;
@@ -243,8 +243,8 @@ fn is_too_large(error: &ClientError) -> bool {
     matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge))
 }
 
-/// Returns whether a letter can have its record's time. The queue's retention counts from that, and
-/// the queue may refuse one in the future. A record that is a letter itself may name another time.
+/// Returns whether a dead letter can keep the original timestamp. Retention counts from it, the
+/// queue may reject a future one, and a record that is itself a dead letter may carry another.
 fn may_date_letter(timestamp: i64, raw: &ConsumerRecord) -> bool {
     let names_time = |header: &RecordHeader| header.key.strip_prefix(HEADERS.as_bytes()) == Some(b"timestamp".as_slice());
     timestamp.abs_diff(SystemClock::new().now_ms()) <= MAX_TIME_SHIFT_MS && !raw.headers.iter().any(names_time)

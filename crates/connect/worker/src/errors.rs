@@ -1,9 +1,9 @@
-//! What a task does about an error: repeats the call, skips the record, or fails.
+//! A task's error handling: retry the call, skip the record, or fail.
 //!
 //! Source: `RetryWithToleranceOperator`, `LogReporter`.
 //!
 //! Differs: Java's `errors.tolerance=all` also skips a record because a schema registry is away,
-//! and so it skips all of them. Here only an error of the kind `Data` skips a record.
+//! and so it skips all of them. Here only an error of kind `Data` skips a record.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use super::counts::Count;
 use super::reporter::Reporter;
 
 const FIRST_DELAY: Duration = Duration::from_millis(300);
-/// The least time between two lines about skipped records, unless the user wants one for each.
+/// The minimum interval between log summaries of skipped records.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// An error, and where on a record's way it happened.
+/// An error, with the pipeline stage in which it occurred.
 pub(super) struct StageError {
     /// The name of Java's `Stage`.
     pub(super) stage: &'static str,
@@ -27,7 +27,6 @@ pub(super) struct StageError {
     pub(super) error: ConnectError,
 }
 
-/// The tries of one call.
 #[derive(Default)]
 pub(super) struct Tries {
     first_failure: Option<Instant>,
@@ -36,8 +35,7 @@ pub(super) struct Tries {
 }
 
 impl Tries {
-    /// Returns the tries of a call of the task itself. They have no end, because
-    /// `errors.retry.timeout` is only for converters and transforms.
+    /// Unlimited retries: `errors.retry.timeout` covers only converters and transforms.
     pub(super) fn of_task() -> Tries {
         Tries { is_of_task: true, ..Tries::default() }
     }
@@ -51,7 +49,7 @@ pub(super) struct Errors {
     pub(super) tolerates: bool,
     logs_each: bool,
     logs_records: bool,
-    /// The skipped records that the log has not mentioned.
+    /// The number of skipped records not yet logged.
     unmentioned: u64,
     last_summary: Option<Instant>,
 }
@@ -75,7 +73,7 @@ impl Errors {
         self.retry_timeout != Some(Duration::ZERO) || (self.logs_each && self.logs_records)
     }
 
-    /// Returns the pause before the next try, or the error if there is none.
+    /// Returns the backoff before the next retry, or the error if there is no retry.
     pub(super) fn pause(&self, tries: &mut Tries, error: ConnectError) -> Result<Duration> {
         let spent = tries.first_failure.get_or_insert_with(Instant::now).elapsed();
         let left = self.retry_timeout.filter(|_| !tries.is_of_task).map_or(Duration::MAX, |limit| limit.saturating_sub(spent));

@@ -13,15 +13,14 @@ use ottla_wire::internal::SharedSort;
 
 use super::stages::Encoded;
 
-/// The bytes in flight from which on a task is not polled.
+/// A task is not polled while this many bytes are in flight.
 const MAX_BYTES: usize = 4 << 20;
-/// What a record and a batch count besides their bytes.
+/// The accounting overhead per record and per batch.
 const RECORD_BYTES: usize = 64;
 const BATCH_BYTES: usize = 4096;
 
-/// A record that the brokers do not have.
 pub(super) struct Refusal {
-    /// Its place in its batch.
+    /// The record's index in its batch.
     pub(super) index: usize,
     /// `None` if the producer has not taken it.
     pub(super) partition: Option<i32>,
@@ -36,11 +35,11 @@ pub(super) struct Sent {
     pub(super) bytes: usize,
 }
 
-/// What has become of the records of a [`Sent`].
+/// The delivery results of a [`Sent`].
 pub(super) struct Outcome {
     pub(super) records: Vec<Option<Encoded>>,
     pub(super) written: Vec<Option<Written>>,
-    /// In the order of their records.
+    /// Sorted by record index.
     pub(super) refusals: Vec<Refusal>,
 }
 
@@ -70,7 +69,6 @@ impl Outcome {
     }
 }
 
-/// The results of a batch.
 pub(super) struct Acknowledged {
     pub(super) outcome: Outcome,
     pub(super) offsets: Offsets,
@@ -107,7 +105,7 @@ impl InFlight {
         self.bytes >= MAX_BYTES
     }
 
-    /// Returns whether the oldest batch has waited so long, once for each such time.
+    /// Returns true each time that the oldest batch has waited for another such interval.
     pub(super) fn is_late(&mut self, patience: Duration) -> bool {
         let Some(oldest) = self.batches.front_mut().filter(|oldest| oldest.since.elapsed() >= patience) else { return false };
         oldest.since = Instant::now();
@@ -124,8 +122,8 @@ impl InFlight {
     }
 }
 
-/// Where the records of a batch are, while its transaction is open. Records that follow each other
-/// in a partition take one entry, because a snapshot may be one transaction.
+/// A batch's record offsets in an open transaction. Run-length encoded, because a whole snapshot
+/// may be one transaction.
 pub(super) struct Runs(Vec<(Option<Written>, u32)>);
 
 impl Runs {

@@ -1,7 +1,6 @@
-//! Takes what one connector or task tells its ledger and of its snapshots, and has it stored.
+//! Collects a job's ledger entries and snapshot progress, and writes them to the status store.
 //!
-//! It holds only what the store lacks, and adds that to the stored entry. So a user who clears the
-//! ledger through another worker does not get the old counts back.
+//! It buffers only deltas, so counts do not reappear after a user clears the ledger elsewhere.
 //!
 //! Invariant: a new entry is stored before an offset that lies after its record, unless the store
 //! is away. A crash may lose the counts of the last seconds, and a replay counts records again.
@@ -24,15 +23,15 @@ use tokio::time::{sleep, timeout};
 
 use super::reporter::{Reporter, Subject};
 
-/// The most entries of a task that name their tables. Further ones are counted by their kinds.
+/// The maximum number of per-table entries of a task. Further ones are grouped by kind.
 const MAX_ENTRIES: usize = 1000;
 const MAX_NAME: usize = 1000;
 const OTHER_TABLES: &str = "(other tables)";
-/// The snapshots of a connector that stay in its status after their end.
+/// How many finished snapshots stay in a connector's status.
 const KEPT_SNAPSHOTS: usize = 100;
 /// The time between two writes that only raise counts.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// How long a commit waits for the store. Records must go on flowing while it is away.
+/// How long a commit waits for the store. Records must go on flowing while it is unreachable.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -49,7 +48,6 @@ struct State {
     /// The snapshots that have ended, which the store may not know yet.
     ended: BTreeSet<String>,
     is_writing: bool,
-    /// The number of writes that have begun.
     writes: u64,
     /// The write that the next commit waits for.
     awaited: u64,
@@ -83,7 +81,7 @@ impl TaskLedger {
         self.reporter.subject.connector()
     }
 
-    /// Counts a case, also one of a record that has no offset.
+    /// Counts an occurrence, with or without an offset.
     pub(super) fn record(&self, discrepancy: &Discrepancy, offset: Option<&dyn Display>) {
         self.add_aloud(discrepancy, 1, offset);
     }
@@ -149,7 +147,7 @@ impl TaskLedger {
         }
     }
 
-    /// Stores the last counts too.
+    /// Stores everything pending, including counts.
     pub(super) async fn flush(&self) {
         {
             let mut state = self.state.lock();
@@ -180,7 +178,7 @@ impl TaskLedger {
         }
     }
 
-    /// The records hold sums, so another try after a lost answer counts nothing twice.
+    /// The records hold totals, so retrying after a lost response is idempotent.
     async fn write(&self, statuses: &StatusStore, records: Vec<StatusRecord>) {
         let mut has_warned = false;
         while let Err(error) = statuses.store(&records).await {
@@ -194,7 +192,7 @@ impl TaskLedger {
         }
     }
 
-    /// Returns the records that add what is new to what is stored.
+    /// Returns the records that merge the pending deltas into the stored values.
     fn records(&self, statuses: &StatusStore, unstored: &Unstored) -> Vec<StatusRecord> {
         let (stored, connector, mut records) = (statuses.read(), self.connector(), Vec::new());
         for (key, entry) in &unstored.entries {
@@ -212,7 +210,7 @@ impl TaskLedger {
         for (id, snapshot) in &unstored.snapshots {
             let old = snapshots.and_then(|all| all.get(id));
             let next = match old {
-                // Compaction keeps the last record, which may be one of progress until this one.
+                // Rewrite the cancellation, or compaction might keep a progress record.
                 Some(old) if old.state == SnapshotState::Cancelled => Snapshot { rows: old.rows.max(snapshot.rows), ..old.clone() },
                 _ => Snapshot { is_signal: old.is_none_or(|old| old.is_signal), ..snapshot.clone() },
             };
@@ -226,7 +224,7 @@ impl TaskLedger {
     }
 }
 
-/// A record's schema may name a field by any text, and the name has to fit into a record's key.
+/// Truncates a name to fit in a record key. Field names can be arbitrarily long.
 fn cut(name: &str) -> String {
     name[..name.floor_char_boundary(MAX_NAME)].to_owned()
 }

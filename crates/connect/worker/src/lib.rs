@@ -1,9 +1,8 @@
-//! Runs the connectors and tasks that a herder gives it.
+//! The Kafka Connect runtime, which runs the connectors and tasks that a herder assigns.
 //!
-//! `runtime` starts and stops them, and each has a `supervisor`, which restarts it after a failure.
-//! `connector`, `source` and `sink` are their loops. `offsets` keeps the positions of sources,
-//! `ledger` what they have changed or missed, and `progress` how far they have come.
-//! `admission`, `seats` and `threads` keep one connector from harming the worker or the others.
+//! `runtime` starts and stops them, and a `supervisor` restarts each after a failure. `connector`,
+//! `source` and `sink` are the main loops. `offsets` stores source offsets, `ledger` data
+//! discrepancies, and `progress` lag. `admission`, `seats` and `threads` isolate connectors.
 
 mod aborts;
 mod admission;

@@ -1,5 +1,4 @@
-//! Asks the brokers where the partitions of a sink end, so that its lag grows also while it is paused
-//! or stuck. Its consumer learns the ends only when it fetches.
+//! Polls a sink's log end offsets, so that its lag grows even while it is not fetching.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while the task has no partitions, or their ends are unknown.
 const FIRST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Asks until it is dropped.
+/// A background task that polls the log end offsets until dropped.
 pub(super) struct LogEnds(JoinHandle<()>);
 
 impl LogEnds {

@@ -1,4 +1,4 @@
-//! How many records a sink task takes from one poll.
+//! Adapts the number of records per poll to a sink task's speed.
 //!
 //! A task cannot take part in a rebalance during a `put`, and its group waits for it no longer than
 //! `max.poll.interval.ms`. Tasks that need longer for each poll would push each other out in turn,
@@ -19,7 +19,7 @@ impl Pace {
         Pace { interval, max_records: usize::MAX }
     }
 
-    /// Learns that the task has worked on `count` records for the time `took` without a poll.
+    /// Records that the task spent `took` on `count` records between polls.
     pub(super) fn note(&mut self, count: usize, took: Duration) {
         let aim = self.interval / 4;
         if count > 0 && took > self.interval {

@@ -1,5 +1,4 @@
-//! How far a task has come: the numbers that show work which has stopped. A task changes them once for
-//! each batch, never for each record.
+//! Task progress figures that reveal a stall. Updated once per batch, never per record.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -8,7 +7,7 @@ use ottla_connect_api::{SinkOffsets, TopicPartition};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::sync::Mutex;
 
-/// Where a sink stands in a partition. An offset that is not known is `None`.
+/// A sink's committed offset and the log end offset of a partition, if known.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Extent {
     /// The offset of the first record that a new task would get.
@@ -22,17 +21,17 @@ impl Extent {
     }
 }
 
-/// The numbers at one moment. Times are milliseconds since the epoch.
+/// A snapshot of a task's progress. Times are milliseconds since the epoch.
 #[derive(Clone, Default)]
 pub struct Standing {
     /// The time of the last record that the task has delivered.
     pub last_record_ms: Option<i64>,
     pub last_commit_ms: Option<i64>,
-    /// How old the last record that told its time was when the source read it.
+    /// The age of the last timestamped record when the source read it.
     pub behind_source_ms: Option<i64>,
     /// The records of a source that the brokers have yet to acknowledge.
     pub active_records: usize,
-    /// The partitions of a source whose records the brokers refuse while the others go on.
+    /// The number of source partitions held back because the brokers reject their records.
     pub held_partitions: usize,
     pub(super) partitions: BTreeMap<TopicPartition, Extent>,
 }
@@ -42,7 +41,7 @@ impl Standing {
         self.partitions.len()
     }
 
-    /// Returns the records that a sink has not committed, for each partition in which that is known.
+    /// Returns a sink's lag for each partition in which it is known.
     pub fn lags(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
         self.partitions.iter().filter_map(|(partition, extent)| Some((partition, extent.lag()?)))
     }
@@ -66,7 +65,7 @@ impl Progress {
         self.lock().clone()
     }
 
-    /// Notes a batch of a source. Returns the time of its last record, which is now if it tells none.
+    /// Records a source batch. Returns its last record's timestamp, or now if it has none.
     pub(super) fn polled(&self, count: usize, origin_ms: Option<i64>) -> i64 {
         let (now, mut standing) = (SystemClock::new().now_ms(), self.lock());
         standing.active_records += count;
@@ -86,7 +85,7 @@ impl Progress {
         self.lock().last_commit_ms = Some(SystemClock::new().now_ms());
     }
 
-    /// Notes from where a sink's lag counts, in those of the partitions that it still has.
+    /// Sets the offsets from which a sink's lag counts, for partitions that it still owns.
     pub(super) fn place<'a>(&self, offsets: impl IntoIterator<Item = (&'a TopicPartition, &'a i64)>) {
         let mut standing = self.lock();
         for (partition, offset) in offsets {
@@ -96,8 +95,7 @@ impl Progress {
         }
     }
 
-    /// Notes a sink's commit. One that repeats the offsets, as after each restart of a task, does
-    /// not count.
+    /// Records a sink's commit, unless the offsets are unchanged, as after a restart.
     pub(super) fn sink_committed(&self, offsets: &SinkOffsets) {
         let mut standing = self.lock();
         for (partition, offset) in offsets {
@@ -108,7 +106,7 @@ impl Progress {
         }
     }
 
-    /// Forgets what is true only while the task runs.
+    /// Clears the figures that are valid only while the task runs.
     pub(super) fn end_run(&self) {
         let mut standing = self.lock();
         (standing.active_records, standing.held_partitions) = (0, 0);

@@ -1,4 +1,4 @@
-//! What a source task does while the brokers refuse good records, as for a missing permission.
+//! Handles valid source records that the brokers reject, such as for a missing permission.
 //!
 //! A restart would write the rest of their batches again at each try, because offsets cover whole
 //! batches. So the task holds back the partitions concerned if it can. Otherwise it stops, and the
@@ -68,7 +68,7 @@ impl<'a> Refusals<'a> {
         true
     }
 
-    /// Learns of offsets whose records have arrived.
+    /// Releases the held-back partitions whose records have now been acknowledged.
     pub(super) fn release(&mut self, offsets: &Offsets) {
         if !self.held.is_empty() {
             offsets.iter().for_each(|(partition, _)| self.held.remove(partition));
@@ -87,7 +87,7 @@ impl<'a> Refusals<'a> {
             queue.extend(gaps.repeats(&batch.outcome).into_iter().map(|index| (number, index)));
         }
         self.pauses.reset();
-        // A try sends no more than have arrived since the last refusal, so that few can overtake.
+        // Slow start limits reordering: send only as many as succeeded since the last rejection.
         let mut window = 1_usize;
         while !queue.is_empty() {
             let places: Vec<(usize, usize)> = queue.drain(..window.min(queue.len())).collect();
@@ -118,7 +118,7 @@ impl<'a> Refusals<'a> {
         Ok(true)
     }
 
-    /// Reports the failure, and waits for the next try. Returns false if the task has to end.
+    /// Reports the failure, and waits for the next attempt. Returns false if the task has to end.
     async fn wait(&mut self, topic: &str, error: &ClientError) -> bool {
         let pause = self.pauses.pause();
         let sequel = format!("it keeps the records, and tries again in {} ms", pause.as_millis());
@@ -128,8 +128,8 @@ impl<'a> Refusals<'a> {
     }
 }
 
-/// Returns whether an error strikes all records of a partition. After any other, a task that reads the
-/// partition again would let later records overtake at each try.
+/// Returns whether an error affects all records of a partition. After any other error, re-reading
+/// the partition would reorder records on each attempt.
 fn closes_partition(error: &ClientError) -> bool {
     use ErrorCode::{InvalidTopicException, RequestTimedOut, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
     matches!(
@@ -138,12 +138,12 @@ fn closes_partition(error: &ClientError) -> bool {
     )
 }
 
-/// The partitions of topics that lack a record.
+/// The topic partitions in which a record was rejected.
 #[derive(Default)]
 struct Gaps(HashSet<(Arc<str>, i32)>);
 
 impl Gaps {
-    /// Returns the places of the records that were refused, or have arrived after a gap.
+    /// Returns the indexes of records that were rejected, or written after a rejected one.
     fn repeats(&mut self, outcome: &Outcome) -> Vec<usize> {
         let (mut places, mut refusals) = (Vec::new(), outcome.refusals.iter().peekable());
         for (index, (record, written)) in outcome.records.iter().zip(&outcome.written).enumerate() {

@@ -1,4 +1,4 @@
-//! Tells the log and the listener how one connector or task is doing, without its secrets.
+//! Reports a job's state and errors to the log and the status listener, with secrets redacted.
 
 use std::fmt::{self, Display};
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use tokio::runtime::Handle;
 use super::counts::{Count, Counts};
 use super::status::{Report, RunState, StatusListener, TaskId};
 
-/// The least time between two warnings in a status, each of which is a record in a topic.
+/// The minimum interval between status warnings, each of which writes a record.
 const WARNING_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a connector or task may try to start before it gets a status all the same.
+/// How long a job may be starting before a status is published anyway.
 const SILENT_START: Duration = Duration::from_secs(10);
-/// The most bytes of a message. It may quote a record, and has to fit into another one.
+/// The maximum message size. A message may quote a record, and must fit in a status record.
 const MAX_MESSAGE: usize = 8192;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +52,7 @@ struct State {
     state: Option<RunState>,
     trace: Option<String>,
     last_error: Option<LastError>,
-    /// What the config has been warned of. That stays true, so no later message replaces it.
+    /// The config warnings. They remain valid, so later messages do not replace them.
     about_keys: Option<LastError>,
     redactor: Redactor,
     /// Whether a warning was reported a moment ago, so that the next one has to wait.
@@ -98,7 +98,7 @@ impl Reporter {
         self.state.lock().redactor = redactor;
     }
 
-    /// Returns a message as others may see it.
+    /// Returns a message in a form that is safe to publish.
     pub(super) fn shown(&self, message: &str) -> String {
         let mut shown = self.state.lock().redactor.redact(message);
         if shown.len() > MAX_MESSAGE {
@@ -108,7 +108,7 @@ impl Reporter {
         shown
     }
 
-    /// Reports a state. `Unassigned` is the last one: a task that was given up says nothing more.
+    /// Reports a state. `Unassigned` is final: an abandoned task reports nothing more.
     pub(super) fn enter(&self, next: RunState) {
         let mut state = self.state.lock();
         if state.state == Some(next) || state.state == Some(RunState::Unassigned) {
@@ -137,7 +137,6 @@ impl Reporter {
         }
     }
 
-    /// Reports trouble that the connector or task survives.
     pub(super) fn warn(self: &Arc<Self>, message: &str) {
         let message = self.shown(message);
         tracing::warn!("{}: {message}", self.subject);
@@ -154,8 +153,7 @@ impl Reporter {
         self.remember(message, |state| &mut state.about_keys);
     }
 
-    /// Warns later if nothing has been reported by then. A start may wait minutes for a system that
-    /// hangs, and would have no status meanwhile.
+    /// Schedules a warning in case startup hangs, which would leave the job without a status.
     pub(super) fn watch_start(self: &Arc<Self>) {
         let reporter = Arc::downgrade(self);
         self.runtime.spawn(async move {
@@ -167,7 +165,7 @@ impl Reporter {
         });
     }
 
-    /// Returns whether its first try, or the next one after a failure, has yet to succeed.
+    /// Returns whether its first attempt, or the next one after a failure, has yet to succeed.
     pub(super) fn is_starting(&self) -> bool {
         matches!(self.state.lock().state, None | Some(RunState::Failed))
     }

@@ -1,6 +1,6 @@
-//! Applies `auto.offset.reset` for a sink, and enters into the ledger what the sink misses by it.
+//! Applies `auto.offset.reset` for a sink, and records the skipped offsets in the ledger.
 //!
-//! The consumer has the policy `none`. With any other it would skip deleted records in silence, and a
+//! The consumer has the policy `none`. With any other it would skip deleted records silently, and a
 //! gap in the offsets does not tell them from those of compaction and transactions.
 //!
 //! Differs: Java only logs that it resets the position.
@@ -31,7 +31,7 @@ pub(super) enum Policy {
 }
 
 impl Policy {
-    /// Reads a value that the client has accepted.
+    /// Parses a value that the client has already validated.
     pub(super) fn of(text: &str) -> Policy {
         let by_duration = || {
             let span: jiff::Span = text.strip_prefix("by_duration:")?.parse().ok()?;
@@ -54,10 +54,9 @@ impl Policy {
     }
 }
 
-/// A position that the log does not have.
 struct Stray {
     offset: i64,
-    /// Up to where the log is still the one that was read, if it was truncated.
+    /// The offset at which the log diverged, if it was truncated.
     common_end: Option<i64>,
 }
 
@@ -65,11 +64,10 @@ pub(super) struct Resets {
     pub(super) policy: Policy,
     /// The assigned partitions that have had a position.
     pub(super) placed: BTreeSet<TopicPartition>,
-    /// The partitions in which this task has committed. Like a position, that offset ends only with
-    /// its topic.
+    /// The partitions that this task has committed. Only deleting the topic removes that offset.
     pub(super) stored: BTreeSet<TopicPartition>,
     strays: BTreeMap<TopicPartition, Stray>,
-    /// The topics that were made again, until the user has been told.
+    /// The re-created topics that have not been reported yet.
     replaced: BTreeSet<String>,
 }
 
@@ -78,7 +76,7 @@ impl Resets {
         Resets { policy, placed: BTreeSet::new(), stored: BTreeSet::new(), strays: BTreeMap::new(), replaced: BTreeSet::new() }
     }
 
-    /// Takes an error of the consumer that calls for a reset, and returns any other.
+    /// Handles a consumer error that requires an offset reset, and returns any other.
     pub(super) fn absorb(&mut self, consumer: &Consumer, error: ConsumerError) -> Result<(), ConsumerError> {
         match error {
             error if self.policy == Policy::None => return Err(error),
@@ -112,8 +110,7 @@ impl Resets {
         }
     }
 
-    /// Moves the positions that the logs do not have, and returns the new ones. All records that the
-    /// consumer has returned must have been handled.
+    /// Resets out-of-range positions and returns the new ones. All polled records must be handled.
     pub(super) async fn apply(&mut self, consumer: &Consumer, run: &Run) -> Vec<(TopicPartition, i64)> {
         for topic in std::mem::take(&mut self.replaced) {
             // Otherwise each rebalance would miss these offsets again.

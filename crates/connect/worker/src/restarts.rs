@@ -1,4 +1,4 @@
-//! Whether a connector or task tries again after a failure, and after which pause.
+//! The restart policy and backoff for a failed connector or task.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use ottla_wire::internal::Backoff;
 use super::run::{History, Run};
 
 const FIRST_DELAY: Duration = Duration::from_secs(1);
-/// How much longer the longest pause is for a source that writes the same records at each try.
+/// Multiplies the maximum backoff for a source that writes duplicates on each restart.
 const REPEATING_FACTOR: u32 = 60;
 
 pub(super) struct Restarts {
@@ -37,13 +37,13 @@ impl Restarts {
         }
     }
 
-    /// Returns the pause before the next run, or why there is none.
+    /// Returns the backoff before the next run, or the reason not to restart.
     pub(super) fn after(&mut self, error: &ConnectError, history: &History, lasted: Duration) -> Result<Duration, &'static str> {
         if !self.is_enabled {
             return Err("");
         }
         if history.is_finished {
-            return Err("it does not restart by itself, because its work is done");
+            return Err("it does not restart by itself, because it has finished");
         }
         if history.is_zombie {
             return Err("it does not restart by itself, because another task has taken its place");
@@ -57,7 +57,7 @@ impl Restarts {
         Ok(self.pause_up_to(self.max_delay.saturating_mul(if history.repeats_records { REPEATING_FACTOR } else { 1 })))
     }
 
-    /// Returns the pause before a try that repeats no record.
+    /// Returns the backoff for a retry that writes no duplicates.
     pub(super) fn pause(&mut self) -> Duration {
         self.pause_up_to(self.max_delay)
     }

@@ -1,4 +1,4 @@
-//! What each run of a connector or task starts from, and what it leaves for the next one.
+//! The context in which a connector or task runs, and the state kept across its restarts.
 
 use std::sync::Arc;
 
@@ -17,19 +17,18 @@ use super::reporter::{Reporter, Subject};
 use super::seats::Seats;
 use super::status::{RunState, StatusListener};
 
-/// What an exactly-once source task asks of its herder at each start, also after a failure.
+/// The fencing calls that an exactly-once source task makes to its herder at each start.
 #[async_trait]
 pub trait SourceGate: Send + Sync {
     /// Has the leader fence the connector's earlier tasks. It precedes `initTransactions`.
     async fn fence_zombies(&self) -> Result<()>;
 
     /// Fails if newer task configs exist, or the task is no longer this worker's. It follows
-    /// `initTransactions`, and before a restart it also precedes it. An error of the kind `Config`
+    /// `initTransactions`, and before a restart it also precedes it. An error of kind `Config`
     /// means that the task is a zombie, which never restarts by itself.
     async fn verify(&self) -> Result<()>;
 }
 
-/// What all connectors and tasks of a worker share.
 pub(super) struct Shared {
     pub(super) config: Arc<WorkerConfig>,
     pub(super) plugins: Arc<Plugins>,
@@ -40,7 +39,7 @@ pub(super) struct Shared {
     pub(super) jobs: Jobs,
 }
 
-/// One connector or task on this worker.
+/// The context of one connector or task on this worker.
 pub(super) struct Run {
     pub(super) shared: Arc<Shared>,
     pub(super) reporter: Arc<Reporter>,
@@ -48,24 +47,24 @@ pub(super) struct Run {
     pub(super) control: Control,
     /// A connector and its tasks are one job.
     pub(super) job: Job,
-    /// The connector's config, with its references.
+    /// The connector's config, with unresolved references.
     pub(super) connector_config: Properties,
-    /// A task's own config, with its references.
+    /// The task's config, with unresolved references.
     pub(super) task_config: Properties,
     pub(super) gate: Option<Arc<dyn SourceGate>>,
 }
 
-/// What the runs of a task have found out.
+/// The state that a task carries across restarts.
 #[derive(Default)]
 pub(super) struct History {
     pub(super) has_failed: bool,
-    /// The records over which a sink has failed.
+    /// The records that made a sink fail.
     pub(super) bad_records: Vec<Origin>,
     /// Whether a sink has failed because it could not write a dead letter.
     pub(super) lacks_dead_letter: bool,
     /// Whether the next run of a source writes records again that the last one has written.
     pub(super) repeats_records: bool,
-    /// The topics of an aborted transaction, of which one has denied the right to write.
+    /// The topics of a transaction that was aborted by an authorization failure.
     pub(super) suspect_topics: Vec<String>,
     /// Whether a source has delivered all that it ever will.
     pub(super) is_finished: bool,
@@ -108,7 +107,7 @@ impl Run {
         Ok(context)
     }
 
-    /// Waits while the order is to pause or to stop. Returns false if the order is to end.
+    /// Waits while the job is paused or stopped. Returns false on shutdown.
     pub(super) async fn rest(&self) -> bool {
         let mut order = self.control.order();
         loop {
@@ -122,7 +121,7 @@ impl Run {
         }
     }
 
-    /// Reports the topics of a batch. Equal neighbours count once.
+    /// Reports a batch's topics as active. Consecutive duplicates are reported once.
     pub(super) fn uses_topics(&self, topics: &mut dyn Iterator<Item = &Arc<str>>) {
         let Subject::Task(id) = &self.reporter.subject else { return };
         if !self.shared.config.values().boolean("topic.tracking.enable") {

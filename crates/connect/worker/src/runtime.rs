@@ -33,10 +33,10 @@ use super::supervisor::supervise;
 use super::threads;
 use super::topics::connect_admin;
 
-/// A longer time limit would overflow a clock.
+/// A longer timeout would overflow a clock.
 const LONGEST_GRACE: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// A connector or task on this worker. Dropping it gives it up.
+/// A connector or task on this worker. Dropping it aborts the job.
 struct Running {
     orders: watch::Sender<Order>,
     supervisor: JoinHandle<()>,
@@ -94,7 +94,7 @@ impl Worker {
         counts
     }
 
-    /// Returns the gauges of the connectors and tasks that have some, each with its connector's name.
+    /// Returns the gauges of connectors and tasks, each with its connector's name.
     pub fn gauges(&self) -> Vec<(String, Arc<dyn Gauges>)> {
         let running = self.running.lock();
         running.iter().filter_map(|(subject, it)| Some((subject.connector().to_owned(), Arc::clone(it.reporter.gauges.get()?)))).collect()
@@ -144,12 +144,12 @@ impl Worker {
         });
     }
 
-    /// Forgets that a connector has ended this worker.
+    /// Clears the record that a connector has crashed this worker.
     pub fn pardon(&self, connector: &str) {
         self.shared.jobs.pardon(connector);
     }
 
-    /// Applies to one task, or without one to the connector itself.
+    /// Applies to the given task, or to the connector itself if `task` is `None`.
     pub fn set_target_state(&self, connector: &str, task: Option<u32>, target: TargetState) {
         let subject = task.map_or_else(|| Subject::Connector(connector.to_owned()), |task| Subject::Task(TaskId::new(connector, task)));
         if let Some(running) = self.running.lock().get(&subject) {
@@ -218,7 +218,7 @@ impl Worker {
     }
 
     /// Changes offsets, or with `None` removes all, and returns the message for the user. An error
-    /// of the kind `Config` is a bad request. The herder has checked that the connector is stopped,
+    /// of kind `Config` is a bad request. The herder has checked that the connector is stopped,
     /// and has fenced its zombies.
     pub async fn modify_offsets(&self, connector: &str, config: &Properties, changes: Option<OffsetChanges>) -> Result<String> {
         let (config, done) = (self.resolve(config).await?, if changes.is_some() { "altered" } else { "reset" });
@@ -232,10 +232,10 @@ impl Worker {
         })
     }
 
-    /// Returns whether the connector knows the form of the offsets.
+    /// Returns whether the connector recognizes the offset format.
     async fn modify(&self, config: &ConnectorConfig, client_id: &str, changes: Option<OffsetChanges>) -> Result<bool> {
         let Factory::Source(make) = &config.plugin.factory else {
-            // A sink has no way to begin anywhere but at the offsets of its group.
+            // A sink always starts from its consumer group's offsets.
             return modify_sink_offsets(&connect_admin(config, client_id).await?, &config.clients().group(), changes).await.map(|()| true);
         };
         check_primitive(changes.as_deref().unwrap_or_default())?;

@@ -1,5 +1,4 @@
-//! How many connectors and tasks run in this process. The workers of MirrorMaker share its files, so
-//! they count together.
+//! Limits the connectors and tasks per process, as MirrorMaker's workers share file descriptors.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -12,9 +11,9 @@ use tokio::sync::Notify;
 use super::reporter::Subject;
 
 const KEY: &str = "worker.tasks.max";
-/// What a task keeps open in a small cluster: its connections to the brokers, and to its own system.
+/// Estimated file descriptors per task, for broker and external connections in a small cluster.
 const FILES_OF_A_TASK: usize = 8;
-/// The default where open files are plenty.
+/// The default task limit when file descriptors are not the constraint.
 const MOST_TASKS: usize = 10_000;
 
 static TAKEN: Mutex<Taken> = Mutex::new(Taken { connectors: 0, tasks: 0, by_connector: BTreeMap::new() });
@@ -23,7 +22,7 @@ static FREED: Notify = Notify::const_new();
 struct Taken {
     connectors: usize,
     tasks: usize,
-    /// By the worker and the name of the connector.
+    /// Task counts, keyed by worker and connector name.
     by_connector: BTreeMap<(String, String), usize>,
 }
 
@@ -36,18 +35,17 @@ pub(super) struct Seats {
     limit: usize,
 }
 
-/// The right of a connector, or with its connector of a task, to run. Dropping it frees the seat.
+/// A permit to run a connector or task. Dropping it frees the slot.
 pub(super) struct Seat(Option<(String, String)>);
 
 impl Seats {
-    /// `worker` tells this one from the others in the process.
+    /// `worker` distinguishes this worker from others in the process.
     pub(super) fn new(config: &WorkerConfig, worker: String) -> Seats {
         let given = config.values().optional_integer(KEY).and_then(|limit| usize::try_from(limit).ok());
         Seats { worker, limit: given.unwrap_or_else(|| (files_for_jobs() / FILES_OF_A_TASK).clamp(1, MOST_TASKS)) }
     }
 
-    /// A connector gets a seat for a task only while it has fewer than are free. So the first takes
-    /// half at most, and each leaves some for the next.
+    /// For fairness, a connector gets a task slot only while it holds fewer than are free.
     pub(super) fn try_take(&self, subject: &Subject) -> Result<Seat, String> {
         let (mut taken, limit) = (taken(), self.limit);
         let advice = format!("raise {KEY}, whose default follows the limit of open files");

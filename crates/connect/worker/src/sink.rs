@@ -1,10 +1,10 @@
-//! Runs a sink task: converts what the consumer reads, puts it, and finds the records that are bad.
+//! Runs a sink task: converts consumed records, calls `put`, and isolates bad records.
 //!
 //! Source: `WorkerSinkTask`.
 //!
-//! Differs: Java fails the task over a batch with a bad record, whatever `errors.tolerance` says.
-//! So a mistake in the config that makes the task refuse every record loses none there. Here a task
-//! without a dead letter queue commits no such record until it has taken one of the same topic.
+//! Differs: Java fails the task on a batch with a bad record regardless of `errors.tolerance`, so a
+//! config error that rejects every record loses none. Here a task without a dead letter queue
+//! commits past a rejected record only after accepting another from the same topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -85,7 +85,7 @@ pub(super) async fn run(
             sink.member.salvage(&consumer).await;
             Err(error)
         }
-        // The records before the bad one are not written again at each restart.
+        // Commit first, so that restarts do not rewrite the records before the bad one.
         Halt::BadRecord(error) => sink.member.hand_over(&consumer, &consumer.assignment()).await.and(Err(error)),
         Halt::Ending | Halt::Interrupted => sink.member.hand_over(&consumer, &consumer.assignment()).await,
     };
@@ -94,7 +94,7 @@ pub(super) async fn run(
     sink.history.is_zombie = sink.member.is_fenced;
     sink.history.lacks_dead_letter = sink.member.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed);
     sink.member.task.stop().await;
-    // This commits nothing, so it has nothing to report.
+    // Closing commits nothing, so its result can be ignored.
     let _ = consumer.close(LEAVE_LIMIT).await;
     result
 }
@@ -102,9 +102,9 @@ pub(super) async fn run(
 /// Why the work on a batch ends early.
 enum Halt {
     Failed(ConnectError),
-    /// The task is sound, but the user does not tolerate a record.
+    /// The task is healthy, but `errors.tolerance` does not allow skipping a bad record.
     BadRecord(ConnectError),
-    /// The task was paused, or lost partitions, while it waited for another try.
+    /// The task was paused, or lost partitions, while it waited for another attempt.
     Interrupted,
     Ending,
 }
@@ -115,12 +115,12 @@ impl From<ConnectError> for Halt {
     }
 }
 
-/// What one poll has returned.
+/// The records of one poll.
 struct Batch {
     raw: Vec<ConsumerRecord>,
     /// The number of raw records that have been put, filtered or rejected.
     done: usize,
-    /// The bad records that are not done yet, by their places among the raw ones.
+    /// The bad records not yet handled, by index into `raw`.
     bad: BTreeMap<usize, StageError>,
 }
 
@@ -134,9 +134,9 @@ struct Sink<'a> {
     class: &'static str,
     /// When this run got its first records. Joining the group may take longer than a commit interval.
     first_records: Option<Instant>,
-    /// Whether each record is put alone, and none after a dead letter before the brokers have that.
+    /// Whether to put records one at a time, waiting for each dead letter's acknowledgement.
     is_stepping: bool,
-    /// The topics of which the task has taken a value, if it drops bad ones.
+    /// The topics from which the task has accepted a value. Tracked only if it drops bad records.
     proven_topics: BTreeSet<String>,
     commit_tries: Tries,
     history: &'a mut History,
@@ -156,14 +156,13 @@ impl Sink<'_> {
         let mut last_commit = Instant::now();
         loop {
             self.member.taken.clear();
-            // After a failure each batch is committed. If the task fails at the same place again,
-            // it then writes no more than one batch twice.
+            // After a failure, commit every batch, so a repeat failure duplicates at most one.
             let is_careful = self.history.has_failed && self.first_records.is_none_or(|moment| moment.elapsed() < interval);
             self.is_stepping = is_careful && self.history.lacks_dead_letter;
             let until_commit = if is_careful { Duration::ZERO } else { interval.saturating_sub(last_commit.elapsed()) };
             let step = match self.run.control.order() {
                 Order::End(_) => {
-                    // A marker that is left unread would look like a lost record once it is deleted.
+                    // An unread transaction marker would look like data loss once deleted.
                     self.member.catch_up(self.consumer);
                     return Halt::Ending;
                 }
@@ -229,7 +228,7 @@ impl Sink<'_> {
         self.wait(delay).await
     }
 
-    /// Waits inside the group, so that the partitions stay this task's however long that takes.
+    /// Sleeps while staying in the consumer group, so that the task keeps its partitions.
     async fn wait(&mut self, delay: Duration) -> Result<(), Halt> {
         let began = Instant::now();
         loop {
@@ -245,14 +244,14 @@ impl Sink<'_> {
         if self.member.taken.is_empty() { Ok(()) } else { Err(Halt::Interrupted) }
     }
 
-    /// Makes the consumer return records again, of the partitions that the task has kept.
+    /// Seeks back to the unwritten records, in the partitions that the task still owns.
     fn rewind(&self, unwritten: &[ConsumerRecord]) -> Result<()> {
         for first in unwritten.chunk_by(is_same_partition).rev().map(|records| &records[0]) {
             let partition = partition_of(first);
             if !self.member.taken.contains(&partition) {
                 match self.consumer.seek(&partition, first.offset) {
                     Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
-                    Err(error) => return Err(ConnectError::failed(format!("cannot go back in {partition}: {error}"))),
+                    Err(error) => return Err(ConnectError::failed(format!("cannot seek back in {partition}: {error}"))),
                 }
             }
         }
@@ -321,7 +320,7 @@ impl Sink<'_> {
         Ok(())
     }
 
-    /// Puts records in their order. A range that the task refuses is put again in two halves.
+    /// Puts records in order. A rejected range is bisected to find the bad record.
     async fn put(&mut self, batch: &mut Batch, records: &[SinkRecord], places: &[usize]) -> Result<(), Halt> {
         let mut ranges = self.first_ranges(records);
         let mut tries = Tries::of_task();
@@ -357,13 +356,13 @@ impl Sink<'_> {
         Ok(())
     }
 
-    /// Returns whether a bad record is skipped without a copy.
+    /// Returns whether bad records are skipped without a dead letter queue.
     fn drops_records(&self) -> bool {
         self.errors.tolerates && self.member.dead_letters.is_none()
     }
 
-    /// A record that the task has taken shows that its config suits the topic. One without a value
-    /// does not, because a sink ignores it or deletes by its key, however ill the values fit.
+    /// An accepted record proves that the config suits its topic. A tombstone does not, because a
+    /// sink ignores it or deletes by key, whatever the values look like.
     fn note_taken(&mut self, batch: &Batch, records: &[SinkRecord], places: &[usize]) {
         if !self.drops_records() {
             return;
@@ -439,7 +438,7 @@ impl Sink<'_> {
         }
         if let Some(dead_letters) = self.member.dead_letters.as_mut().filter(|_| is_new) {
             dead_letters.send(raw, failure).await?;
-            // A record that fails the task gets one letter, and no commit need follow that confirms it.
+            // A fatal record gets a single dead letter, and no later commit may confirm it.
             if self.is_stepping || !self.errors.tolerates {
                 dead_letters.confirm().await?;
             }

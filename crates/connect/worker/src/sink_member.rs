@@ -33,22 +33,22 @@ pub(super) struct Member<'a> {
     run: &'a Run,
     pub(super) task: Box<dyn SinkTask>,
     pub(super) dead_letters: Option<DeadLetters>,
-    /// For each partition that has had records, the offset after those that were put or skipped.
+    /// Per partition with records: the offset after the last one put or skipped.
     pub(super) current: SinkOffsets,
-    /// For each such partition, the offset before which the task has confirmed all, or has got none.
+    /// Per partition: the offset up to which the task has confirmed everything it received.
     pub(super) confirmed: SinkOffsets,
     committed: SinkOffsets,
-    /// Where the task has begun to read, also in the partitions that have had no records.
+    /// The task's start offsets, including partitions without records so far.
     pub(super) beginnings: SinkOffsets,
-    /// The partitions whose beginnings the task has yet to find.
+    /// The partitions whose start offset is not known yet.
     unplaced: BTreeSet<TopicPartition>,
-    /// No commit passes these. Each is a refused record of a topic of which the task has taken none.
+    /// Commit limits: rejected records of topics from which the task has accepted nothing.
     pub(super) ceilings: SinkOffsets,
-    /// The partitions that were taken from the task since the caller has cleared this.
+    /// The partitions revoked or lost since the caller last cleared this.
     pub(super) taken: Vec<TopicPartition>,
     /// Whether another consumer has taken this one's `group.instance.id`.
     pub(super) is_fenced: bool,
-    /// Whether the task may still be asked to confirm what it has got.
+    /// Whether the task is healthy enough for `pre_commit` to be called.
     is_sound: bool,
     pub(super) resets: Resets,
     is_holding: bool,
@@ -61,10 +61,10 @@ pub(super) struct Member<'a> {
 struct Presence {
     /// The consumer's `max.poll.interval.ms`.
     interval: Duration,
-    /// When the task has last polled, and when the consumer has last seen a poll of either kind.
+    /// The time of the task's last poll. `shown` also counts keep-alive polls.
     polled: Instant,
     shown: Instant,
-    /// What a poll of `show` has found. The task's next poll returns it.
+    /// An error from a keep-alive poll, which the task's next poll returns.
     error: Option<PollError>,
 }
 
@@ -95,7 +95,7 @@ impl Presence {
     }
 }
 
-/// A hook that never returns. The consumer tells the hook of the next poll the same.
+/// A rebalance listener that never completes, which defers the event to the next poll.
 struct Later;
 
 impl RebalanceHook for Later {
@@ -157,7 +157,7 @@ impl<'a> Member<'a> {
 
     /// Lets the task put records, and stays in the group meanwhile.
     pub(super) async fn put(&mut self, consumer: &Consumer, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        // This stays if the task panics.
+        // Remains false if the task panics.
         self.is_sound = false;
         let result = {
             let mut put = self.task.put(records);
@@ -173,7 +173,7 @@ impl<'a> Member<'a> {
         result
     }
 
-    /// Returns the next records. It returns none after `limit`, or if `order` no longer holds.
+    /// Returns the next records, or none after `limit` or when the command changes.
     pub(super) async fn poll(&mut self, consumer: &Consumer, limit: Duration, order: Order) -> Result<Vec<ConsumerRecord>> {
         let (run, is_in_task) = (self.run, self.is_in_task.clone());
         let result = if let Some(error) = self.presence.error.take() {
@@ -198,9 +198,8 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Moves the positions that the logs do not have. The next commit stores them, so that the next
-    /// task does not report the same loss. All records that the consumer has returned must have been
-    /// handled.
+    /// Resets out-of-range positions. The next commit stores them, so the next task does not report
+    /// the same loss. All polled records must have been handled.
     pub(super) async fn reset_strays(&mut self, consumer: &Consumer) {
         for (partition, next) in self.resets.apply(consumer, self.run).await {
             self.confirmed.entry(partition.clone()).or_insert(next);
@@ -208,7 +207,7 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Reads nothing, and stays in the group, for `limit` or until `order` no longer holds.
+    /// Stays in the group without consuming, for `limit` or until the command changes.
     pub(super) async fn hold(&mut self, consumer: &Consumer, limit: Duration, order: Order) -> Result<()> {
         self.is_holding = true;
         pause(consumer, &consumer.assignment());
@@ -227,8 +226,7 @@ impl<'a> Member<'a> {
         self.current != self.committed
     }
 
-    /// Returns where the task begins in its new partitions, as far as the consumer knows that by
-    /// now. `raw` is all that the last poll has returned.
+    /// Returns the known start offsets of new partitions. `raw` is the last poll's result.
     pub(super) fn find_beginnings(&mut self, consumer: &Consumer, raw: &[ConsumerRecord]) -> Result<SinkOffsets> {
         let mut found = SinkOffsets::new();
         for partition in std::mem::take(&mut self.unplaced) {
@@ -325,20 +323,20 @@ impl<'a> Member<'a> {
         offsets
     }
 
-    /// Goes back to what the task has confirmed. A task whose `pre_commit` has failed may have lost
-    /// records, and its next one would confirm them.
+    /// Rewinds to the confirmed offsets. After a failed `pre_commit` the task may have lost
+    /// records, which its next one would wrongly confirm.
     async fn start_over(&mut self, consumer: &Consumer) -> Result<()> {
         for (partition, offset) in &self.confirmed {
             match consumer.seek(partition, *offset) {
                 Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
-                Err(error) => return Err(ConnectError::failed(format!("cannot go back in {partition}: {error}"))),
+                Err(error) => return Err(ConnectError::failed(format!("cannot seek back in {partition}: {error}"))),
             }
         }
         let partitions: Vec<_> = self.confirmed.keys().cloned().collect();
         self.forget(&partitions).await.map_err(ConnectError::failed)
     }
 
-    /// Commits offsets, and returns whether that has worked. If not, the next commit makes up for it.
+    /// Commits offsets and returns whether it succeeded. The next commit covers a failure.
     pub(super) async fn store(&mut self, consumer: &Consumer, offsets: &SinkOffsets) -> Result<bool> {
         if offsets.is_empty() {
             return Ok(true);
@@ -358,8 +356,7 @@ impl<'a> Member<'a> {
         Ok(false)
     }
 
-    /// Commits before partitions go. That cannot wait for a system that is away, so then their next
-    /// owner repeats some records.
+    /// Commits before revocation. If the external system is down, the next owner repeats records.
     pub(super) async fn hand_over(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<()> {
         match self.commit(consumer).await {
             Err(error) if error.kind() == ErrorKind::Retriable => self.run.reporter.warn(&format!("cannot commit offsets: {error}")),
@@ -368,7 +365,7 @@ impl<'a> Member<'a> {
         self.forget(partitions).await
     }
 
-    /// Commits what a task has put before a failure, if it and its dead letters can vouch for that.
+    /// Commits what a task put before failing, if it and its dead letters can confirm that.
     pub(super) async fn salvage(&mut self, consumer: &Consumer) {
         if !self.is_sound || self.is_fenced || self.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed) {
             return;
@@ -405,14 +402,14 @@ impl<'a> Member<'a> {
 
 fn pause(consumer: &Consumer, partitions: &[TopicPartition]) {
     for partition in partitions {
-        // A partition that has been lost since returns no records either.
+        // This fails only for a lost partition, which returns no records anyway.
         let _ = consumer.pause(std::slice::from_ref(partition));
     }
 }
 
 fn resume(consumer: &Consumer) {
     for partition in consumer.paused() {
-        // A partition that has been lost since is not paused either.
+        // This fails only for a lost partition, which needs no resuming.
         let _ = consumer.resume(&[partition]);
     }
 }

@@ -28,12 +28,12 @@ use super::run::{History, Run};
 use super::source_writer::{Writer, in_transaction};
 use super::status::{RunState, TaskId};
 
-/// The least time between two polls that return nothing, for a task that does not wait itself.
+/// The minimum interval between empty polls, for a task whose `poll` does not wait.
 const SHORTEST_IDLE: Duration = Duration::from_millis(5);
-/// The pause before another try to store where the task begins.
+/// The retry backoff for storing a task's initial offsets.
 const BEGINNING_PAUSE: Duration = Duration::from_secs(1);
 const ABORT_LIMIT: Duration = Duration::from_secs(1);
-/// The records after which a transaction ends before its interval, which bounds the task's memory.
+/// A transaction ends early after this many records, to bound the task's memory.
 const MAX_TRANSACTION_RECORDS: usize = 500_000;
 
 pub(super) fn transactional_id(worker: &WorkerConfig, id: &TaskId) -> String {
@@ -47,12 +47,11 @@ enum Boundary {
     Connector,
 }
 
-/// The transactions of an exactly-once task.
 struct Transaction {
     boundary: Boundary,
     is_open: bool,
     records: usize,
-    /// Whether the connector has asked for the end, and has sent no record since.
+    /// Whether the connector has requested a commit, and has sent no record since.
     is_complete: bool,
     written: Vec<Runs>,
     /// As [`History::suspect_topics`].
@@ -75,7 +74,7 @@ pub(super) async fn run(
             take_over(run, &writer.producer, history).await?;
             aborts::check_rights(&writer.producer, &history.suspect_topics).await?;
         }
-        // Only now has the last transaction of an earlier task ended, one way or the other.
+        // Only now is the previous task's last transaction committed or aborted.
         let offsets = store.read().await?;
         store.check_writable().await?;
         let task = connector.start_task(own, run.context(config, true)?, offsets).await?;
@@ -120,14 +119,14 @@ pub(super) async fn run(
     }
     run.reporter.counts.progress.end_run();
     source.task.stop().await;
-    // This aborts an open transaction, so that readers need not wait for its time limit.
+    // This aborts an open transaction, so that readers need not wait for its timeout.
     source.writer.producer.close(ABORT_LIMIT).await;
     result
 }
 
 /// Fences all earlier tasks, and makes sure that no later one has started.
 async fn take_over(run: &Run, producer: &Producer, history: &mut History) -> Result<()> {
-    let Some(gate) = &run.gate else { return Err(ConnectError::failed("an exactly-once task has been started without its checks")) };
+    let Some(gate) = &run.gate else { return Err(ConnectError::failed("an exactly-once task was started without its fencing checks")) };
     let has_failed = history.has_failed;
     let mut judge = |result: Result<()>| result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config);
     if has_failed {
@@ -139,7 +138,7 @@ async fn take_over(run: &Run, producer: &Producer, history: &mut History) -> Res
     judge(gate.verify().await)
 }
 
-/// Returns when the other system has made a record, if the record tells.
+/// Returns the record's source system timestamp, if it has one.
 fn origin_ms(record: &Record) -> Option<i64> {
     match &record.value.value {
         Value::Struct(event) if is_envelope(event.schema()) => event.get("source")?.get("ts_ms")?.as_i64(),
@@ -156,7 +155,7 @@ struct Source<'a> {
     refusals: Refusals<'a>,
     /// The offsets of acknowledged batches, or of those in the open transaction.
     unstored: Offsets,
-    /// Whether offsets have followed the last record that was sent.
+    /// Whether the offsets cover the last record sent.
     is_covered: bool,
     transaction: Option<Transaction>,
     interval: Duration,
@@ -171,7 +170,7 @@ impl Source<'_> {
             let order = run.control.order();
             match order {
                 Order::End(_) => return self.settle().await,
-                // A transaction must not stay open during a pause, so the task first reaches its end.
+                // A transaction must not stay open while paused, so the task first completes it.
                 Order::Have(TargetState::Paused | TargetState::Stopped) if self.may_commit() => {
                     self.settle().await?;
                     run.rest().await;
@@ -255,8 +254,7 @@ impl Source<'_> {
         Ok(true)
     }
 
-    /// Handles the batches that the brokers have acknowledged. It waits for more while `must_wait`
-    /// holds, unless the task is overdue.
+    /// Handles acknowledged batches. Waits while `must_wait` holds, until the shutdown deadline.
     async fn collect(&mut self, must_wait: fn(&InFlight) -> bool) -> Result<()> {
         let patience = self.writer.patience;
         loop {
@@ -271,7 +269,7 @@ impl Source<'_> {
                     continue;
                 }
                 Some(Ok(None)) | None => {
-                    // A source with few records never has to wait for them.
+                    // A low-volume source never blocks on acks, so check for delays here.
                     if self.in_flight.is_late(patience) {
                         self.warn_of_delay();
                     }
@@ -313,8 +311,8 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Handles a batch that lacks records. If the task fails or has to end meanwhile, all later batches
-    /// are dropped, because their offsets lie after the missing records.
+    /// Handles a batch with rejected records. If the task fails or has to end meanwhile, all later
+    /// batches are dropped, because their offsets lie after the missing records.
     async fn recover(&mut self, mut first: Acknowledged) -> Result<()> {
         if self.transaction.is_some() {
             self.is_covered = false;
@@ -345,7 +343,7 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Returns the refusal that has ended a transaction. It is in these batches or in a later one.
+    /// Finds the rejection that aborted a transaction, in these batches or a later one.
     async fn find_refusal(&mut self, mut outcomes: Vec<Outcome>) -> Option<ConnectError> {
         let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
         let later = async {
@@ -358,7 +356,7 @@ impl Source<'_> {
         aborts::cause(&outcomes)
     }
 
-    /// Returns whether a commit now would leave no record in a transaction without its offsets.
+    /// Returns whether a commit now would include the offsets of all records in the transaction.
     fn may_commit(&self) -> bool {
         self.transaction
             .as_ref()
@@ -375,7 +373,7 @@ impl Source<'_> {
         is_wanted && !self.unstored.is_empty() && self.may_commit()
     }
 
-    /// Commits all that can be committed, before the task rests or ends.
+    /// Commits as much as possible before the task pauses or stops.
     async fn settle(&mut self) -> Result<()> {
         self.collect(|in_flight| !in_flight.is_empty()).await?;
         if !self.unstored.is_empty() && self.may_commit() { self.commit().await } else { Ok(()) }
@@ -422,7 +420,7 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Follows each write of `unstored`, so that the connector can go back to the worker's topic.
+    /// Mirrors stored offsets to the worker's topic, so that the connector can switch back to it.
     async fn copy_to_worker(&mut self) {
         if let Err(error) = self.store.copy_to_worker(&self.unstored).await {
             self.run.reporter.warn(&format!("the offsets are stored, but their copy in the worker's topic is not: {error}"));
@@ -444,8 +442,7 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Stores the offsets of what has arrived, after a failure. Returns whether they cover all that
-    /// was sent.
+    /// Stores acknowledged offsets after a failure. Returns whether they cover all records sent.
     async fn salvage(&mut self) -> bool {
         let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
         self.run.ledger.settle().await;
@@ -477,7 +474,7 @@ impl Source<'_> {
         let mut waiting = Vec::new();
         while let Some(mut batch) = self.in_flight.next().await {
             let is_tolerated = self.writer.sort_out(&mut batch.outcome).is_ok();
-            // Only those that were refused beside a bad record will arrive at another try.
+            // Only records rejected for sharing a batch with a bad one would succeed on retry.
             if !is_tolerated || batch.outcome.refusals.iter().any(|refusal| !refusal.error.is(ErrorCode::InvalidRecord)) {
                 return false;
             }

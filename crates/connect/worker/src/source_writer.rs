@@ -26,14 +26,14 @@ pub(super) struct Writer<'a> {
     run: &'a Run,
     pub(super) producer: Producer,
     pub(super) errors: Errors,
-    /// How long the brokers may take before the status says so.
+    /// How long the brokers may take to acknowledge before the status shows a warning.
     pub(super) patience: Duration,
     stages: Stages,
     new_topics: Option<NewTopics>,
     client: ClientConfig,
     max_request_size: usize,
     is_transactional: bool,
-    /// Whether the task tries refused records again, and does not fail over them.
+    /// Whether rejected records are retried instead of failing the task.
     keeps_refused: bool,
     /// The last topic whose name was found valid.
     valid_topic: Option<Arc<str>>,
@@ -63,11 +63,11 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Replaces a producer that this error has ended for good. No record may be in flight.
+    /// Replaces the producer if `error` is fatal to it. No record may be in flight.
     pub(super) async fn renew_after(&mut self, error: &ClientError) {
         let has_ended =
             error.is(ErrorCode::ClusterAuthorizationFailed) || error.is(ErrorCode::ProducerFenced) || error.is_unsupported_version();
-        // Without a new one, the next try meets the same error and comes here again.
+        // If reconnecting fails, the next attempt hits the same error and returns here.
         if has_ended && let Ok(new) = Producer::connect(&self.client).await {
             std::mem::replace(&mut self.producer, new).close(Duration::ZERO).await;
         }
@@ -78,7 +78,7 @@ impl<'a> Writer<'a> {
     pub(super) async fn encode(&mut self, records: Vec<Record>, offsets: &Offsets) -> Result<Vec<Option<Encoded>>> {
         let mut batch = Vec::with_capacity(records.len());
         let is_transformed = self.stages.has_transforms();
-        // A source tells only where its batch ends.
+        // A source reports offsets per batch, not per record.
         let end = LazyLock::new(|| offsets.iter().next().map(|(_, offset)| serde_json::Value::Object(offset.clone()).to_string()));
         for record in records {
             let record = if is_transformed { self.transform(record).await? } else { Some(record) };
@@ -117,11 +117,11 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Refuses what no broker takes, while the record can still be skipped without harm.
+    /// Rejects a record that no broker would accept, while it can still be skipped safely.
     fn check(&mut self, mut encoded: Encoded) -> Result<Encoded, StageError> {
         let refuse = |reason| Err(StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: ConnectError::data(reason) });
         if self.valid_topic.as_ref() != Some(&encoded.topic) {
-            // A config makes the name, so tolerating it would skip all records of a file or a table.
+            // The name comes from the config, so tolerating it would skip a whole file or table.
             topic_name::validate(&encoded.topic).map_err(|reason| StageError {
                 stage: "KAFKA_PRODUCE",
                 class: PRODUCER,
@@ -140,7 +140,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Returns true after a pause before another try, and false if the record is skipped.
+    /// Backs off and returns true to retry, or returns false if the record is skipped.
     async fn recover(&mut self, tries: &mut Tries, topic: &str, record: Option<&Record>, failure: StageError) -> Result<bool> {
         if failure.error.kind() != ErrorKind::Data {
             tokio::time::sleep(self.errors.pause(tries, failure.error)?).await;
@@ -152,7 +152,7 @@ impl<'a> Writer<'a> {
         self.skip(topic, &|| record.map(shown).unwrap_or_default(), &failure).map(|()| false)
     }
 
-    /// Fails unless the user tolerates a bad record.
+    /// Skips a bad record, or fails if `errors.tolerance` does not allow that.
     fn skip(&mut self, topic: &str, details: &dyn Fn() -> String, failure: &StageError) -> Result<()> {
         self.errors.reject(&format!("a record for {topic}"), details, failure)?;
         self.run.ledger.record_skipped(
@@ -178,8 +178,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Hands records to the producer, but none after one of the same topic that it does not take. In a
-    /// transaction it stops at that one.
+    /// Sends records. A failed send stops the rest of its topic, or of the whole transaction.
     pub(super) async fn send(&mut self, records: Vec<Option<Encoded>>) -> Result<Sent> {
         let (mut deliveries, mut refusals, mut bytes) = (Vec::with_capacity(records.len()), Vec::new(), 0);
         let mut closed = HashMap::<Arc<str>, ClientError>::new();
@@ -212,7 +211,7 @@ impl<'a> Writer<'a> {
         Ok(Sent { records, deliveries, refusals, bytes })
     }
 
-    /// Leaves only the refusals whose records get another try.
+    /// Keeps only the rejections that will be retried.
     pub(super) fn sort_out(&mut self, outcome: &mut Outcome) -> Result<()> {
         for refusal in std::mem::take(&mut outcome.refusals) {
             if self.keeps(outcome.topic_of(&refusal), &refusal.error)? {
@@ -222,13 +221,12 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Returns whether a refused record gets another try. One that the brokers will never take is
-    /// skipped, if the user tolerates that.
+    /// Returns whether to retry a rejected record. An invalid one is skipped, if tolerated.
     ///
     /// Differs: Java then skips after any error, such as a missing right to write.
     fn keeps(&mut self, topic: &str, error: &ClientError) -> Result<bool> {
         let is_bad = is_of_bad_record(error);
-        // It has only shared a batch with a bad record, so it arrives at its next try without a pause.
+        // The record only shared a batch with a bad one, so it can be retried immediately.
         if !is_bad && error.is(ErrorCode::InvalidRecord) {
             return Ok(true);
         }
@@ -248,15 +246,15 @@ impl<'a> Writer<'a> {
 pub(super) fn is_of_bad_record(error: &ClientError) -> bool {
     match error.code() {
         // The producer splits a batch that is too large as a message, but not one that is too large
-        // for a segment, so `RecordListTooLarge` also strikes good records.
+        // for a segment, so `RecordListTooLarge` also affects good records.
         Some(ErrorCode::MessageTooLarge | ErrorCode::InvalidTimestamp) => true,
-        // A broker refuses the good records in the batch of a bad one with the same code.
+        // A broker rejects the good records in the batch of a bad one with the same code.
         Some(ErrorCode::InvalidRecord) => !error.to_string().contains("others in its batch"),
         _ => false,
     }
 }
 
-/// Adds the cure to the refusal of a bad record.
+/// Converts a bad record's rejection to an error with a suggested fix.
 pub(super) fn bad_record(error: &ClientError) -> ConnectError {
     let cure = match error.code() {
         Some(ErrorCode::MessageTooLarge) => {

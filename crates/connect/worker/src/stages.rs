@@ -14,7 +14,7 @@ use ottla_connect_core::config::{ConnectorConfig, Stage, Transform};
 
 use super::errors::StageError;
 
-/// A source's record as the producer takes it.
+/// A serialized source record.
 #[derive(Clone)]
 pub(super) struct Encoded {
     pub(super) topic: Arc<str>,
@@ -97,7 +97,7 @@ impl Stages {
         Ok(Encoded { topic: topic.clone(), partition: record.partition, timestamp: record.timestamp, key, value, headers })
     }
 
-    /// Returns what is new to tell about the records that were converted.
+    /// Returns the converters' warnings since the last call.
     pub(super) fn take_warnings(&mut self) -> impl Iterator<Item = String> + use<> {
         self.key.plugin.take_warnings().into_iter().chain(self.value.plugin.take_warnings())
     }

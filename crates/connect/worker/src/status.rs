@@ -1,5 +1,4 @@
-//! What a worker reports about its connectors and tasks, and the states that they can be told to
-//! have.
+//! The states and events that a worker reports for its connectors and tasks.
 //!
 //! Source: `ConnectorTaskId`, `TargetState`, `AbstractStatus`, `TaskStatus.Listener`.
 
@@ -45,15 +44,13 @@ pub struct Report {
     pub last_error: Option<LastError>,
 }
 
-/// Gets the worker's news. Its methods run on the worker's tasks, so they must not wait, nor call
-/// the worker.
+/// Receives the worker's events on its tasks. It must not block or call back into the worker.
 pub trait StatusListener: Send + Sync {
     fn on_connector(&self, connector: &str, report: Report);
 
     fn on_task(&self, task: &TaskId, report: Report);
 
-    /// Reports a topic that a task uses. It is called again for each batch, so that the topic
-    /// returns after a reset, and never with `topic.tracking.enable=false`.
+    /// Reports an active topic, unless tracking is off. Repeats per batch, to survive a reset.
     fn on_topic(&self, task: &TaskId, topic: &str);
 
     /// Reports the fingerprint of the resolved config with which a connector starts or resumes.

@@ -1,6 +1,6 @@
 //! Runs a connector or task, and starts it again after a failure.
 //!
-//! Differs: in Java, what has failed stays failed until a user restarts it.
+//! Differs: in Java, a failed connector or task stays failed until a user restarts it.
 
 use ottla_connect_api::Result;
 use ottla_connect_api::internal::Factory;
@@ -61,7 +61,7 @@ async fn attempt(run: &Run, history: &mut History) -> Result<()> {
     resolved.redactor.extend(&config.redactor);
     run.reporter.set_redactor(resolved.redactor);
     resolved.properties.extend(config.converter_classes());
-    // A slow sink must know how long its group waits for it, also if the worker has set that.
+    // A slow sink needs to know `max.poll.interval.ms`, even if it is set on the worker.
     if let (Factory::Sink(_), Some(ms)) = (&config.plugin.factory, config.worker.values().originals().get("consumer.max.poll.interval.ms"))
     {
         resolved.properties.entry("consumer.override.max.poll.interval.ms".to_owned()).or_insert_with(|| ms.clone());

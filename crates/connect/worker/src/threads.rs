@@ -1,7 +1,6 @@
 //! The threads on which connectors and tasks run.
 //!
-//! They are not those of the REST API and the herder. So a plugin that computes or blocks for ever
-//! holds up no request, no heartbeat of the worker, and no stop.
+//! They are separate, so a blocking plugin cannot stall REST requests, heartbeats or shutdown.
 
 use std::future::poll_fn;
 use std::sync::{Arc, LazyLock};
@@ -13,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::reporter::Reporter;
 
-/// It lasts as long as the process, because its end would wait for a thread that is stuck.
+/// Never dropped, because shutting it down would wait for stuck threads.
 static RUNTIME: LazyLock<Option<Runtime>> =
     LazyLock::new(|| Builder::new_multi_thread().thread_name("connect-tasks").enable_all().build().ok());
 /// Without this bound, a thousand tasks that start at once would get hundreds of threads.
@@ -22,7 +21,7 @@ static ASIDE: Semaphore = Semaphore::const_new(16);
 pub(super) fn spawn(job: Job, reporter: Arc<Reporter>, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let mut work = Box::pin(work);
     RUNTIME.as_ref().map_or_else(Handle::current, |runtime| runtime.handle().clone()).spawn(poll_fn(move |context| {
-        // A start opens the files that a config names, and one of them may never answer.
+        // Starting opens files named in the config, which may block forever.
         let may_block = job.is_slow() || reporter.is_starting();
         let mut poll = || job.run(|| work.as_mut().poll(context));
         match may_block.then(|| ASIDE.try_acquire()) {

@@ -19,7 +19,7 @@ pub(super) async fn connect_admin(config: &ConnectorConfig, client_id: &str) -> 
     Admin::connect(&config).await.map_err(|error| failure("cannot connect to the brokers", &error))
 }
 
-/// Looks first, because a user who may write to a topic need not be allowed to create it.
+/// Checked before creating, as a user with Write permission may lack Create.
 pub(super) async fn is_missing(admin: &Admin, name: &str) -> Result<bool> {
     match admin.cluster().topic(name, AutoCreate::Never).await {
         Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(true),

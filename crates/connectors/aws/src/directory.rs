@@ -1,7 +1,6 @@
 //! Stores objects as files below a directory.
 //!
-//! Invariant: a file has its name only when it is whole, and `write` returns only when the file, its
-//! name and the names of its folders are on the disk.
+//! Invariant: files appear atomically, and `write` fsyncs the file and its directories.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -37,7 +36,7 @@ impl Store for Directory {
         self.0.clone()
     }
 
-    /// The directory is not made, because it may be a mistake, or a disk that is not mounted.
+    /// Does not create a missing directory, which may be a typo or an unmounted disk.
     async fn check(&mut self) -> Result<()> {
         let root = self.0.clone();
         blocking(move || fs::read_dir(root).map(drop)).await
@@ -67,7 +66,7 @@ fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result
     let (true, Some(parents), Some(file_name)) = (is_below, name.parent(), name.file_name()) else {
         return Err(io::Error::other("the name leaves the directory"));
     };
-    // A folder that exists may be new too: another task, or one that was killed, may have made it.
+    // Sync existing directories too: another task, or a killed one, may just have created them.
     for parent in parents {
         if let Err(error) = fs::create_dir(folder.join(parent))
             && error.kind() != io::ErrorKind::AlreadyExists
@@ -77,7 +76,7 @@ fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result
         File::open(&folder)?.sync_all()?;
         folder.push(parent);
     }
-    // A replay comes to the same name, and so removes what a task that was killed has left.
+    // A replay uses the same name, which cleans up after a killed task.
     let unfinished = folder.join(format!(".{}.tmp", file_name.display()));
     let _ = fs::remove_file(&unfinished);
     let mut file = io::BufWriter::with_capacity(1 << 16, File::create_new(&unfinished)?);

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::service::{self, Call, LOGIN, Service};
 
-/// Lambda's limits, with some room. If they are lower somewhere, a batch is halved.
+/// Lambda's payload limits, less a margin. If the actual limit is lower, the batch is halved.
 const MAX_SYNC_BYTES: usize = 6_000_000;
 const MAX_ASYNC_BYTES: usize = 250_000;
 
@@ -31,7 +31,7 @@ const KEYS: &[ConfigKey] = &[
     number("aws.lambda.socket.timeout", "50000", 1, "The time limit of a call, in milliseconds."),
     number("max.retries", "5", 0, "How often a call is repeated while Lambda is away or busy."),
     number("retry.backoff.ms", "500", 0, "The pause before the first retry. It doubles with each one."),
-    choice("behavior.on.error", &["fail", "log", "ignore"], "What a record does at which the function fails."),
+    choice("behavior.on.error", &["fail", "log", "ignore"], "How to handle a record on which the function fails."),
     service::provider_key("aws.credentials.provider.class"),
 ];
 
@@ -109,7 +109,7 @@ fn outcome(reply: &Reply) -> Result<()> {
     if reply.header("x-amz-function-error").is_some() {
         let (kind, message) = (text(&json()["errorType"]), text(&json()["errorMessage"]));
         let message = format!("the function failed: {}", excerpt(&format!("{kind}: {message}")));
-        // A function that cannot start, or that has run out of time, says nothing about a record.
+        // A startup failure or timeout of the function is not caused by a record.
         let is_of_function = kind.is_empty() || ["Runtime.", "Sandbox.", "Extension."].iter().any(|prefix| kind.starts_with(prefix));
         return Err(if is_of_function { ConnectError::failed(message) } else { ConnectError::data(message) });
     }
@@ -123,7 +123,7 @@ fn outcome(reply: &Reply) -> Result<()> {
     Err(match reply.status.as_u16() {
         413 => ConnectError::data(reply.describe(&detail)),
         400 if kind == "InvalidRequestContentException" => ConnectError::data(reply.describe(&detail)),
-        // The function is being made or changed.
+        // The function is being created or updated.
         409 => ConnectError::retriable(reply.describe(&detail)),
         _ => reply.error(&detail, LOGIN),
     })

@@ -1,7 +1,6 @@
 //! The sinks for S3, directories and Lambda of ottla's Kafka Connect.
 //!
-//! `objects` cuts partitions into objects, which `s3` or `directory` stores. `lambda` calls a
-//! function. `service` signs those calls.
+//! `objects` batches records for `s3` or `directory`. `service` signs the requests of `lambda`.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

@@ -1,4 +1,4 @@
-//! The settings of the S3 sink, and what it makes of a bucket's answers.
+//! The S3 backend of the object sink: its settings and error handling.
 
 use std::io::Read;
 use std::time::Duration;
@@ -104,7 +104,7 @@ pub(crate) fn open(config: &Config, context: Context) -> Checked<Box<dyn Store>>
     Ok(Box::new(S3 { bucket, context, has_warned: false }))
 }
 
-/// The bucket has used up the retries, and the task names the object.
+/// The bucket client has exhausted its retries, and the caller adds the object name.
 fn failure(error: Error) -> ConnectError {
     match (error.kind(), error.answer()) {
         (ErrorKind::Denied, None) => ConnectError::failed(format!("No aws.access.key.id, and {}", error.reason())),
@@ -123,7 +123,7 @@ impl Store for S3 {
         self.bucket.url_of(&excerpt(name))
     }
 
-    /// A login may be allowed to write to a bucket, and not to list it.
+    /// The credentials may allow writing to a bucket but not listing it.
     async fn check(&mut self) -> Result<()> {
         match self.bucket.check().await {
             Err(error) if status_and_code(&error) != Some((403, "AccessDenied")) => Err(failure(error)),

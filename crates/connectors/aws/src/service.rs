@@ -1,4 +1,4 @@
-//! Reads the login to AWS, and signs and sends the requests to a service other than S3.
+//! Loads AWS credentials, and signs and sends requests to services other than S3.
 //!
 //! Invariant: credentials come from the config, the worker's variables, its profile or its web
 //! identity. No command runs, and no metadata address is asked.
@@ -41,13 +41,12 @@ pub(crate) fn endpoint(service: &str, region: &str) -> String {
     sts_url(Some(region), false).replacen("sts", service, 1)
 }
 
-/// Refuses text that would change the meaning of a host name.
+/// Rejects text that would change the meaning of a host name.
 pub(crate) fn check_region(region: &str) -> Result<(), String> {
     let is_valid = !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     if is_valid { Ok(()) } else { Err("expected a region such as eu-west-1".to_owned()) }
 }
 
-/// Returns the access key of the config, if it has one.
 pub(crate) fn access_key(config: &Config) -> Checked<Option<AwsCredentials>> {
     Ok(match ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"].map(|key| config.optional(key)) {
         [Some(id), Some(secret), token] => Some(AwsCredentials {
@@ -61,10 +60,9 @@ pub(crate) fn access_key(config: &Config) -> Checked<Option<AwsCredentials>> {
     })
 }
 
-/// A POST request.
 #[derive(Clone)]
 pub(crate) struct Call {
-    /// Its segments are escaped.
+    /// Already percent-encoded.
     pub(crate) path: String,
     /// The names are in lower case.
     pub(crate) headers: Vec<(&'static str, String)>,

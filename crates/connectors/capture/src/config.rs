@@ -62,17 +62,17 @@ const KEYS: &[ConfigKey] = &[
     ]),
     ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.").default("none").one_of(Adjustment::NAMES),
     ConfigKey::new("field.name.adjustment.mode", Text, "Makes the names of fields fit Avro.").default("none").one_of(Adjustment::NAMES),
-    ConfigKey::new("event.converting.failure.handling.mode", Text, "What a value does that its field cannot hold.")
+    ConfigKey::new("event.converting.failure.handling.mode", Text, "How to handle a value that does not fit its field.")
         .default("warn")
         .one_of(&["fail", "warn", "skip"]),
     ConfigKey::new("max.batch.size", Int, "The most changes in a batch.").default("2048").at_least(1),
-    ConfigKey::new("max.queue.size", Int, "An upper limit that always holds: no changes are queued.").default("8192").at_least(1),
-    ConfigKey::new("max.queue.size.in.bytes", Long, "An upper limit that always holds: no changes are queued.").default("0").at_least(0),
-    ConfigKey::new("poll.interval.ms", Long, "An upper limit that always holds: changes are passed on at once.").default("500").at_least(1),
-    ConfigKey::new("snapshot.fetch.size", Int, "An upper limit that always holds: a snapshot's rows are streamed.").at_least(0),
-    ConfigKey::new("snapshot.max.threads", Int, "An upper limit that always holds: a snapshot has one thread.").default("1").at_least(1),
+    ConfigKey::new("max.queue.size", Int, "Has no effect: no changes are queued.").default("8192").at_least(1),
+    ConfigKey::new("max.queue.size.in.bytes", Long, "Has no effect: no changes are queued.").default("0").at_least(0),
+    ConfigKey::new("poll.interval.ms", Long, "Has no effect: changes are passed on at once.").default("500").at_least(1),
+    ConfigKey::new("snapshot.fetch.size", Int, "Has no effect: a snapshot's rows are streamed.").at_least(0),
+    ConfigKey::new("snapshot.max.threads", Int, "Has no effect: a snapshot has one thread.").default("1").at_least(1),
     ConfigKey::new("snapshot.delay.ms", Long, "The wait before a snapshot.").default("0").fixed("a snapshot begins at once"),
-    ConfigKey::new("event.processing.failure.handling.mode", Text, "What a change does that cannot be read.")
+    ConfigKey::new("event.processing.failure.handling.mode", Text, "How to handle a change that cannot be read.")
         .default("fail")
         .fixed("a change that cannot be read always fails the task"),
     ConfigKey::new("table.ignore.builtin", Boolean, "Leaves out the system's tables.").default("true").fixed("they are never captured"),
@@ -86,8 +86,8 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("retriable.restart.connector.wait.ms", Long, "The wait before a restart.").default("10000").fixed(RESTARTS),
 ];
 
-/// Returns the shared keys. A connector adds `database.port`, `snapshot.mode` and the lists of its
-/// namespaces, and checks the rest with [`problems`].
+/// Returns the shared keys, which [`problems`] checks. A connector adds `database.port`,
+/// `snapshot.mode` and its namespace lists.
 pub fn config_def() -> ConfigDef {
     ConfigDef::new(KEYS)
         .with_keys(incremental::config::KEYS)
@@ -99,7 +99,7 @@ pub fn config_def() -> ConfigDef {
         .with_prefix("snapshot.select.statement.overrides.")
 }
 
-/// Returns what is wrong with the shared keys together.
+/// Validates the constraints between the shared keys.
 pub fn problems(config: &Config) -> Vec<ConfigProblem> {
     let mut problems = incremental::config::problems(config);
     let is_given = |key: &str| config.originals().get(key).is_some_and(|value| !value.trim().is_empty());

@@ -1,4 +1,4 @@
-//! Makes the records of changes, heartbeats and transactions.
+//! Builds Debezium's change, heartbeat and transaction events.
 //!
 //! Source: `EventDispatcher`, `RelationalChangeRecordEmitter`, `Envelope`, `HeartbeatImpl`.
 
@@ -18,21 +18,21 @@ use crate::transactions::{Transactions, data, field, named};
 use crate::types::enumeration;
 use crate::window::Window;
 
-/// The release whose format the events have.
+/// The Debezium release whose event format is produced.
 const VERSION: &str = "3.6.1.Final";
 const SNAPSHOT_NAMES: [&str; 7] = ["true", "first", "first_in_data_collection", "last_in_data_collection", "last", "false", "incremental"];
 
-/// What differs between databases.
+/// The database-specific parts of the event format.
 pub struct Flavor {
     /// `postgresql`, `mysql`, `mariadb` or `mongodb`.
     pub connector: &'static str,
     /// The fields of `source` that follow `ts_ns`.
     pub source_fields: Vec<Field>,
-    /// What stands for a value that the log lacks, or nothing if it has all.
+    /// The placeholder for a value missing from the log. Empty if the log has all values.
     pub placeholder: Vec<u8>,
 }
 
-/// A row's place in a snapshot.
+/// The `source.snapshot` marker of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Snapshot {
     True,
@@ -44,12 +44,11 @@ pub enum Snapshot {
     Incremental,
 }
 
-/// Where the change is that a connector converts, as the ledger shows it.
+/// The source position of the current change, as shown in the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     Snapshot,
     Lsn(u64),
-    /// A file of the binlog, and a position in it.
     Binlog(Arc<str>, u64),
 }
 
@@ -85,7 +84,7 @@ pub enum Change {
 }
 
 pub struct Events {
-    /// The connector keeps it up to date.
+    /// The position of the current change, which the connector updates.
     pub place: Place,
     pub(crate) window: Window,
     context: Context,
@@ -158,7 +157,7 @@ impl Events {
         })
     }
 
-    /// Describes a table. `primary_key` has the places of its columns, in the key's order.
+    /// Builds a table's schemas. `primary_key` holds column indexes, in key order.
     pub fn table(&mut self, id: TableId, columns: &[Column], primary_key: &[usize]) -> Result<Table> {
         for name in self.rules.missing_key_columns(&id, columns)? {
             let problem = "message.key.columns names it and the table lacks it, so different rows may share a key";
@@ -182,27 +181,27 @@ impl Events {
         self.rules.chooses(table, column)
     }
 
-    /// Counts in the ledger a value that was changed, or a change that was missed, at `place`.
+    /// Records an altered value or a missed change in the ledger, at the current position.
     pub fn record(&self, discrepancy: &Discrepancy) {
         self.context.record(discrepancy, &self.place);
     }
 
-    /// Enters in the ledger a condition that a check has found.
+    /// Records a condition in the ledger, once.
     pub fn note(&self, discrepancy: &Discrepancy) {
         self.context.note(discrepancy);
     }
 
-    /// Returns the cure for rows that the topic lacks, or has in an old state.
+    /// Returns the repair advice for rows that are missing or stale in the topic.
     pub fn read_again(&self, table: &TableId) -> String {
         format!("run ottla connect snapshot {} {}", inert::shell_word(&self.context.connector), inert::shell_word(&table.to_string()))
     }
 
-    /// Returns the cure for rows that are gone without an event, which no snapshot removes.
+    /// Returns the repair advice for rows deleted without an event, which no snapshot removes.
     pub fn refill(&self, table: &TableId) -> String {
         format!("empty its copy, and {}", self.read_again(table))
     }
 
-    /// Reports trouble that leaves the data as it is, unless this task has reported the same before.
+    /// Warns of a problem that does not affect the data, once per task and message.
     pub fn warn_once(&mut self, message: &str) {
         if self.warned.insert(message.to_owned()) {
             self.context.warn(&inert::line(message));
@@ -324,7 +323,7 @@ impl Events {
         out.extend(tombstone);
     }
 
-    /// Returns whether `provide.transaction.metadata` is on. If not, the next four do nothing.
+    /// Whether `provide.transaction.metadata` is on. If not, the transaction methods do nothing.
     pub fn has_transactions(&self) -> bool {
         self.has_transactions
     }

@@ -1,9 +1,8 @@
-//! `ExtractNewRecordState`, which makes a plain row of a change event.
+//! `ExtractNewRecordState`, which unwraps a change event into a plain row.
 //!
 //! Source: `ExtractNewRecordState`, `DefaultDeleteHandlingStrategy`.
 //!
-//! Differs: the two older keys for deletes, which Debezium has removed, still
-//! work, unless the new one is set.
+//! Differs: Debezium's two removed delete-handling keys still work, unless the new one is set.
 
 use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
 use ottla_connect_api::internal::{Discrepancy, is_envelope, table_of};
@@ -41,12 +40,12 @@ pub enum Deletes {
     /// The value is null, and keeps the row's schema.
     Null,
     Tombstone,
-    /// The value is the old row, and every row says in `__deleted` whether it is one.
+    /// The value is the old row, and every row gets a `__deleted` flag.
     Rewrite,
 }
 
 impl Deletes {
-    /// Returns what becomes of a delete, and whether its tombstone is kept.
+    /// Returns the delete handling mode, and whether tombstones are kept.
     pub fn of(config: &Config) -> (Deletes, bool) {
         let is_old = !config.is_set(MODE) && (config.is_set("delete.handling.mode") || config.is_set("drop.tombstones"));
         let mode = config.string(if is_old { "delete.handling.mode" } else { MODE });
@@ -84,7 +83,6 @@ impl Reference {
         config.list(key).iter().filter(|entry| !entry.is_empty()).map(parse).collect()
     }
 
-    /// Returns the field in an envelope, unless it has none.
     pub fn find(&self, envelope: &Schema) -> Option<Found> {
         let inner = self.block.as_ref().and_then(|block| {
             let outer = envelope.index_of(block)?;
@@ -114,7 +112,7 @@ impl Found {
     }
 }
 
-/// What follows from the schema of an envelope.
+/// The field indexes and output schema derived from an envelope schema.
 struct Layout {
     before: usize,
     after: usize,

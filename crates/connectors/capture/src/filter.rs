@@ -76,7 +76,7 @@ impl Patterns {
         Ok(None)
     }
 
-    /// The validator of a key that holds such a list.
+    /// Validates a list of regular expressions.
     pub fn check(list: &str) -> Result<(), String> {
         Patterns::parse(list).map(drop)
     }
@@ -100,15 +100,15 @@ impl Selection {
     }
 }
 
-/// Knows which tables are captured. The connector itself leaves out those of the system.
+/// Selects the captured tables. The connector itself excludes system tables.
 #[derive(Clone, Debug)]
 pub struct Filter {
     namespaces: Selection,
     tables: Selection,
     snapshot: Patterns,
-    /// It is captured whatever the lists say.
+    /// The signal table, which is captured regardless of the include and exclude lists.
     signals: Option<TableId>,
-    /// The tables that have a query of their own, without quotation marks, and those queries.
+    /// The snapshot query overrides, by unquoted table name.
     queries: Vec<(String, String)>,
 }
 
@@ -128,8 +128,8 @@ impl Filter {
         self.queries.iter().find(|(listed, _)| *listed == name).map(|(_, query)| query.as_str())
     }
 
-    /// Reports the queries that belong to none of the captured tables. A name that nearly fits is an
-    /// error, because the snapshot would publish the rows that its query is to leave out.
+    /// Reports query overrides that match no captured table. A near match is an error, because the
+    /// snapshot would publish the rows that the query was meant to exclude.
     pub fn check_queries(&self, captured: &[&TableId], mut warn: impl FnMut(&str)) -> Result<()> {
         for (listed, _) in self.queries.iter().filter(|(listed, _)| captured.iter().all(|table| table.to_string() != *listed)) {
             let (problem, lower) = (format!("snapshot.select.statement.overrides has {listed}"), listed.to_lowercase());
@@ -152,7 +152,7 @@ impl Filter {
         Ok(has_signals || self.namespaces.includes(&table.namespace)? && self.tables.includes(&table.to_string())?)
     }
 
-    /// Returns a table's place in `table.include.list`, which is the order of a snapshot.
+    /// Returns a table's index in `table.include.list`, which is the snapshot order.
     pub fn rank(&self, table: &TableId) -> Result<usize> {
         Ok(self.tables.include.position(&table.to_string())?.unwrap_or(0))
     }
@@ -163,7 +163,6 @@ impl Filter {
     }
 }
 
-/// Returns the table whose new rows are signals.
 pub(crate) fn signal_table(config: &Config) -> Option<TableId> {
     let is_enabled = config.list("signal.enabled.channels").iter().any(|channel| channel == "source");
     let name = unquoted(config.optional("signal.data.collection").filter(|_| is_enabled)?);

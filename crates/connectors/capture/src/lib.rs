@@ -1,8 +1,8 @@
 //! Change events in Debezium's format, for ottla's Kafka Connect.
 //!
-//! A database's connector adds its own keys to [`config_def`], asks a [`Filter`] which tables count,
-//! describes each as a [`Table`], converts values by the [`Modes`], and lets [`Events`] make the
-//! records. Positions in the database's log are the connector's own business.
+//! A database connector extends [`config_def`], selects tables with a [`Filter`], describes each as
+//! a [`Table`], converts values according to [`Modes`], and builds records with [`Events`]. It
+//! tracks log positions itself.
 //!
 //! Source: Debezium 3.6.1.
 //!

@@ -10,7 +10,7 @@ pub(crate) fn is_topic_character(character: char) -> bool {
     character.is_ascii_alphanumeric() || matches!(character, '.' | '_' | '-')
 }
 
-/// Replaces what a topic's name cannot have. Java counts in units of UTF-16.
+/// Replaces characters that are illegal in topic names, per UTF-16 code unit as in Java.
 pub fn topic(name: &str) -> String {
     let legal = |unit: u16| char::from_u32(unit.into()).filter(|character| is_topic_character(*character)).unwrap_or('_');
     name.encode_utf16().map(legal).take(MAX_TOPIC_LENGTH).collect()

@@ -1,4 +1,4 @@
-//! Reads `post.processors`, whose one class says which values of a change are read from its table.
+//! Parses `post.processors`, which selects the values of a change to re-read from its table.
 //!
 //! Source: `PostProcessorRegistryServiceProvider`, `ReselectColumnsPostProcessor`.
 //!
@@ -11,7 +11,7 @@ use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, Properties,
 use crate::filter::{Patterns, TableId};
 
 pub(crate) const PREFIX: &str = "post.processors.";
-/// The beginning of the keys as Debezium 2 has them.
+/// The key prefix used by Debezium 2.
 pub(crate) const OLD_PREFIX: &str = "reselector.";
 
 const CLASS: &str = "io.debezium.processors.reselect.ReselectColumnsPostProcessor";
@@ -26,10 +26,10 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("reselect.unavailable.values", Boolean, "Reads the values that the log lacks.").default("true"),
     ConfigKey::new(NULLS, Boolean, "Reads the values that are null in the log.").default("true"),
     ConfigKey::new("reselect.use.event.key", Boolean, "Finds the row by the record's key.").default("false"),
-    ConfigKey::new("reselect.error.handling.mode", Text, "What a row does that cannot be read.").default("warn").one_of(&["warn", "fail"]),
+    ConfigKey::new("reselect.error.handling.mode", Text, "What to do if a row cannot be read.").default("warn").one_of(&["warn", "fail"]),
 ];
 
-/// When the value of one column is read from the table.
+/// The conditions under which a column's value is re-read from the table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reselect {
     pub if_unavailable: bool,
@@ -46,7 +46,6 @@ struct Processor {
     reselect: Reselect,
 }
 
-/// The processors of a config.
 #[derive(Clone, Debug)]
 pub struct Reselectors(Vec<Processor>);
 
@@ -67,7 +66,7 @@ impl Reselectors {
         self.0.is_empty()
     }
 
-    /// Returns what the processors together say about a column.
+    /// Returns the combined settings of all processors for a column.
     pub fn column(&self, table: &TableId, column: &str) -> Result<Reselect> {
         let mut all = Reselect::default();
         for Processor { include, exclude, reselect } in &self.0 {
@@ -82,7 +81,7 @@ impl Reselectors {
         Ok(all)
     }
 
-    /// Returns what a connector must refuse whose log has every value, and which reads none again.
+    /// Returns the config errors for a connector whose log is complete and that never reselects.
     pub fn problems_without_lookups(config: &Config) -> Vec<ConfigProblem> {
         let keys = config.list("post.processors").iter().map(|alias| prefix_of(config, alias) + NULLS);
         let is_on = |key: &String| config.originals().get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));

@@ -1,5 +1,4 @@
-//! `ByLogicalTableRouter`, which sends the events of several tables to one topic, and keeps their
-//! keys apart.
+//! `ByLogicalTableRouter`, which merges several tables into one topic and keeps keys unique.
 //!
 //! Source: `ByLogicalTableRouter`.
 
@@ -43,7 +42,6 @@ impl Rewrite {
     }
 }
 
-/// Where the records of one topic go.
 struct Route {
     topic: Arc<str>,
     identifier: String,

@@ -1,4 +1,4 @@
-//! A captured table: its topic, the schemas of its events, and the way from a row to key and value.
+//! A captured table: its topic, its event schemas, and the mapping from a row to key and value.
 //!
 //! Source: `TableSchemaBuilder`, `ColumnMappers`.
 //!
@@ -19,8 +19,7 @@ const MAX_MASK: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub struct Column {
     pub name: String,
-    /// It says whether the column is optional, and has its default. A column without a schema has
-    /// a type that events leave out.
+    /// Includes optionality and the default. `None` if events omit the column's type.
     pub schema: Option<SchemaRef>,
     /// The type, length and scale are what `column.propagate.source.type` shows.
     pub type_name: String,
@@ -47,7 +46,7 @@ pub(crate) fn mask_rules(config: &Config) -> Result<Vec<(Patterns, Mask)>, Confi
     Ok(rules)
 }
 
-/// What the config says about all tables.
+/// The config settings that apply to all tables.
 pub(crate) struct TableRules {
     prefix: String,
     delimiter: String,
@@ -86,7 +85,7 @@ impl TableRules {
         let has_chosen_key = !chosen.is_empty();
         let (mut key_fields, key_columns) = (Vec::new(), if has_chosen_key { chosen } else { primary_key.to_vec() });
         for column in key_columns.iter().map(|&index| &columns[index]) {
-            // With a part of the key missing, compaction would take different rows for one.
+            // With part of the key missing, compaction would treat different rows as one.
             let unknown =
                 format!("the key of {id} has the column {} of the type {}, which events leave out", column.name, column.type_name);
             let advice = || ConnectError::config(format!("{unknown}: set include.unknown.datatypes=true or message.key.columns"));
@@ -198,9 +197,9 @@ impl TableRules {
 pub struct Table {
     pub id: TableId,
     pub columns: Vec<Column>,
-    /// The places of the key's columns.
+    /// The indexes of the key columns.
     pub key_columns: Vec<usize>,
-    /// Whether `message.key.columns` names them.
+    /// Whether the key comes from `message.key.columns`.
     pub has_chosen_key: bool,
     pub(crate) name: String,
     pub(crate) topic: Arc<str>,
@@ -210,18 +209,18 @@ pub struct Table {
     /// For each field of the value, its column.
     slots: Vec<(usize, Option<Mask>)>,
     is_needed: Vec<bool>,
-    /// Whether a row is the value as it stands.
+    /// Whether a row can be used as the value unchanged.
     is_plain: bool,
     placeholder: Arc<[u8]>,
 }
 
 impl Table {
-    /// Returns whether events have a column. For any other, a row may have null.
+    /// Returns whether events use a column. Unused columns may be left null.
     pub fn needs(&self, column: usize) -> bool {
         self.is_needed[column]
     }
 
-    /// Returns whether events have stars for a column, whatever its value is.
+    /// Returns whether a column is masked with asterisks.
     pub fn hides(&self, column: usize) -> bool {
         let is_masked = self.slots.iter().any(|(index, mask)| *index == column && matches!(mask, Some(Mask::Stars(_))));
         is_masked && !self.key_columns.contains(&column)
@@ -252,7 +251,7 @@ fn fill_required(schema: &Schema, values: &mut [Value]) {
     }
 }
 
-/// A placeholder stays whole, or a sink would take its beginning for the new value.
+/// Never truncates a placeholder, or a sink would treat the remainder as the new value.
 fn masked(value: Value, mask: Option<Mask>, placeholder: &[u8]) -> Value {
     match (mask, value) {
         (Some(Mask::Stars(length)), _) => "*".repeat(length).into(),

@@ -1,4 +1,4 @@
-//! The records and the blocks of `provide.transaction.metadata`.
+//! The transaction events and `transaction` blocks of `provide.transaction.metadata`.
 //!
 //! Source: `TransactionMonitor`, `AbstractTransactionStructMaker`.
 

@@ -75,7 +75,7 @@ pub fn variable_decimal_value(schema: &SchemaRef, text: &str) -> Converted {
         .into())
 }
 
-/// Returns the schema of a shape. Its fields are `wkb` and `srid`.
+/// Returns a geometry schema, with the fields `wkb` and `srid`.
 pub fn geometry(name: &str) -> Schema {
     let fields = vec![Field::new("wkb", Schema::shared(Type::Bytes, false)), Field::new("srid", Schema::shared(Type::Int32, true))];
     let mut schema = logical(Type::Struct(fields), &format!("data.geometry.{name}"));
@@ -126,7 +126,7 @@ impl DecimalMode {
     }
 }
 
-/// Reads digits with a sign and a point. An exponent is refused, because it could be any size.
+/// Reads digits with a sign and a point. An exponent is rejected, because it could be any size.
 pub fn decimal(text: &str) -> Result<BigDecimal, &'static str> {
     let is_plain = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.'));
     let number = if is_plain { parse_within(text, usize::MAX, u64::MAX) } else { None };
@@ -253,7 +253,7 @@ fn push_time(text: &mut String, micros: i64, precision: u8) {
     text.push('Z');
 }
 
-/// Returns a `time.ZonedTimestamp` in UTC. With a `precision` of 0 it has as many digits as it needs.
+/// Returns a `time.ZonedTimestamp` in UTC. A `precision` of 0 means as many digits as needed.
 pub fn zoned_timestamp(micros: i64, precision: u8) -> String {
     let mut text = date_text(micros.div_euclid(DAY_MICROS));
     push_time(&mut text, micros, precision);
@@ -267,7 +267,7 @@ pub fn zoned_time(micros: i64) -> String {
     text.split_off(1)
 }
 
-/// Returns what stands in a required field whose value the database's log does not have.
+/// Returns the fallback for a required field whose value is missing from the log.
 pub fn fallback(schema: &SchemaRef) -> Value {
     if let Some(default) = &schema.default {
         return default.clone();

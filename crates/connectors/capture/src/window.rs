@@ -1,5 +1,4 @@
-//! Notes the rows that change while a chunk of an incremental snapshot is read, so that the change
-//! wins.
+//! Tracks rows that change while a snapshot chunk is read, so that the streamed change wins.
 
 use std::collections::HashMap;
 use std::fmt::Write;
@@ -12,7 +11,7 @@ use crate::filter::TableId;
 use crate::table::Table;
 
 const MAX_BYTES: usize = 16 << 20;
-/// What an entry takes besides its texts.
+/// The memory overhead of an entry.
 const ENTRY_BYTES: usize = 64;
 
 /// Why a chunk has to be read again.
@@ -27,9 +26,9 @@ pub(crate) enum Spoiled {
 }
 
 enum Touch {
-    /// The row is gone, or an event has all of it.
+    /// The row was deleted, or an event contained all of it.
     Told,
-    /// No event has the whole row, so the chunk's goes out, with these newer values.
+    /// No event had the whole row, so the chunk's row is emitted with these newer values.
     Newer(Vec<(usize, Value)>),
 }
 
@@ -42,12 +41,12 @@ pub(crate) struct Window {
 
 pub(crate) struct Open {
     table: Arc<Table>,
-    /// The places of the columns that tell one row from another.
+    /// The indexes of the columns that identify a row.
     identity: Vec<usize>,
     touched: HashMap<String, Touch>,
     bytes: usize,
     pub(crate) spoiled: Option<Spoiled>,
-    /// The envelope of the last change, and for each column of `table` its place in that change.
+    /// The last change's envelope, and the index in it of each column of `table`.
     places: Option<(SchemaRef, Vec<Option<usize>>)>,
 }
 
@@ -72,14 +71,14 @@ impl Window {
         }
     }
 
-    /// Sees the old and the new row of each change in the stream, also of one that gets no event.
+    /// Observes the old and new row of every streamed change, even one without an event.
     pub(crate) fn see(&mut self, table: &Table, old: Option<&[Value]>, new: Option<&[Value]>) {
         if let Some(open) = self.open.as_mut().filter(|open| open.spoiled.is_none() && open.table.id == table.id) {
             open.spoiled = open.note(table, [old, new], self.may_skip, &self.placeholder).err();
         }
     }
 
-    /// Sees a deleted row that lacks a part of its record's key.
+    /// Observes a deleted row that lacks part of its record key.
     pub(crate) fn see_without_key(&mut self, table: &Table, old: &[Value]) {
         match self.open.as_mut().filter(|open| open.table.id == table.id && open.identity == open.table.key_columns) {
             Some(open) => open.spoiled = Some(Spoiled::Unidentified),
@@ -131,8 +130,8 @@ impl Open {
         }
     }
 
-    /// Returns nothing if a migration lies between the chunk and the changes of `other`. These may
-    /// only lack columns, as PostgreSQL's do for generated ones.
+    /// Maps column indexes to those of `other`. Returns `None` after a schema change. `other` may
+    /// only lack columns, as PostgreSQL's changes do for generated ones.
     fn places_in(&self, other: &Table) -> Option<Vec<Option<usize>>> {
         let own = &self.table;
         let find = |table: &Table, name: &str| table.columns.iter().position(|it| it.name == name).filter(|&place| table.needs(place));
@@ -143,7 +142,7 @@ impl Open {
         (has_identity && has_no_more).then_some(places)
     }
 
-    /// Returns the rows of a chunk that go out now.
+    /// Returns the chunk's rows that no streamed change has superseded.
     pub(crate) fn sift(&self, mut rows: Vec<Vec<Value>>) -> Vec<Vec<Value>> {
         if !self.touched.is_empty() {
             rows.retain_mut(|row| match self.touched.get(&identify(self.identity.iter().map(|&column| &row[column]))) {
@@ -159,7 +158,7 @@ impl Open {
     }
 }
 
-/// Returns a text that only equal values have. Their `Debug` would show a struct's whole schema.
+/// Returns a string that identifies the values. `Debug` would include a struct's schema.
 fn identify<'a>(values: impl Iterator<Item = &'a Value>) -> String {
     let mut text = String::new();
     for value in values {

@@ -1,4 +1,4 @@
-//! The keys of the connector.
+//! The config keys of the Datagen connector.
 
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigType, Importance};
 use ottla_generator::quickstarts;

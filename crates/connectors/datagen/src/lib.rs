@@ -1,5 +1,4 @@
-//! Confluent's Datagen source, which fills a topic with random records of an Avro schema, and the
-//! connectors of Apache's system tests.
+//! Confluent's Datagen source of random Avro records, and Apache's system test connectors.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 //!

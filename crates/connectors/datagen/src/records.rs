@@ -21,14 +21,14 @@ pub(crate) struct Records {
 }
 
 impl Records {
-    /// This may wait for a disk, so it works on a thread of its own.
+    /// Loads the schema on a blocking thread, because it may read a file.
     pub(crate) async fn load(config: &Config) -> Result<Records, ConfigProblem> {
         let config = config.clone();
         let loaded = tokio::task::spawn_blocking(move || Records::of(&config)).await;
         loaded.unwrap_or_else(|error| Err(ConfigProblem::new(QUICKSTART, format!("The schema cannot be loaded: {error}"))))
     }
 
-    /// Returns what is wrong on any machine. A schema's file is on the worker's, so it is not read.
+    /// Validates the config without reading the schema file, which is on the worker's machine.
     pub(crate) fn problem_without_file(config: &Config) -> Option<ConfigProblem> {
         if matches!(source_of_schema(config), Ok(SCHEMA_FILENAME)) { None } else { Records::of(config).err() }
     }
@@ -65,7 +65,7 @@ impl Records {
             generator: Generator::of_schema(schema, &[], Unions::Named)?,
             key: None,
         };
-        // What fails for every record should fail the validation.
+        // Generate one record, so that a schema that always fails is caught by validation.
         records.next(&mut Random::new(0)).map_err(|error| error.to_string())?;
         records.continue_after(0);
         Ok(records)

@@ -1,4 +1,4 @@
-//! What a value means, once Connect's and Debezium's named schemas are taken into account.
+//! Interprets values according to Connect's and Debezium's logical types.
 
 use std::borrow::Cow;
 
@@ -18,7 +18,7 @@ pub enum Datum<'a> {
     Decimal(Cow<'a, BigDecimal>),
     Text(&'a str),
     Bytes(&'a [u8]),
-    /// Debezium's bits, the lowest first, and their number.
+    /// Debezium's `Bits`: little-endian bytes, and the bit count.
     Bits(&'a [u8], usize),
     Date(Date),
     /// The time since midnight, or a length of time.
@@ -51,7 +51,7 @@ impl<'a> Datum<'a> {
             Value::String(text) => Datum::Text(text),
             Value::Bytes(bytes) if name == "data.Bits" => {
                 let length = schema?.parameters.get("length").and_then(|length| length.parse().ok());
-                // A column of varying length without a limit has the largest int here.
+                // For an unbounded varying-length column, the length is `i32::MAX`.
                 Datum::Bits(bytes, length.filter(|length| *length <= 1 << 16).unwrap_or(bytes.len() * 8))
             }
             Value::Bytes(bytes) => Datum::Bytes(bytes),
@@ -80,13 +80,13 @@ impl<'a> Datum<'a> {
     }
 }
 
-/// Debezium divides the two numbers by 1,000 for a field of milliseconds.
+/// Recognizes the ±infinity sentinels, which Debezium divides by 1,000 in millisecond fields.
 fn infinite(count: i64) -> Option<Datum<'static>> {
     let count = if count == INFINITY / 1000 || count == MINUS_INFINITY / 1000 { count * 1000 } else { count };
     (count >= INFINITY).then_some(Datum::Text("infinity")).or((count <= MINUS_INFINITY).then_some(Datum::Text("-infinity")))
 }
 
-/// Infinity is the text of the number that it has in the other modes.
+/// In ISO mode, infinity is the formatted sentinel value of the other modes.
 fn iso<'a>(name: &str, text: &'a str) -> Datum<'a> {
     let (counting, unit_ns) = if name == "time.IsoDate" { ("time.Date", 86_400_000_000_000) } else { ("time.MicroTimestamp", 1000) };
     match parse_far(text).and_then(|since| count(since, unit_ns)).map(|count| counted(counting, count)) {
@@ -101,7 +101,7 @@ fn counted(name: &str, count: i64) -> Datum<'static> {
         infinite(count).unwrap_or_else(|| EPOCH.checked_add(since).map_or(Datum::Far(since), |local| Datum::Moment(Moment::Local(local))))
     };
     match name {
-        // The JDBC source has the first number of each pair, and Debezium the second.
+        // The JDBC source uses the first sentinel of each pair, and Debezium the second.
         "time.Date" if count == i64::from(i32::MAX) || count == -2_147_472_692 => Datum::Text("infinity"),
         "time.Date" if count == i64::from(i32::MIN) || count == -2_147_472_691 => Datum::Text("-infinity"),
         "time.Date" => date_of(count).map_or(Datum::Far(SignedDuration::from_secs(count.saturating_mul(86_400))), Datum::Date),

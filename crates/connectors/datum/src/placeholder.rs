@@ -1,4 +1,4 @@
-//! What Debezium sends for a large value of PostgreSQL that an update has left as it was.
+//! Debezium's placeholder for an unchanged TOAST value in a PostgreSQL update.
 //!
 //! Source: `UnchangedToastedPlaceholder`.
 
@@ -9,7 +9,7 @@ use crate::hex;
 
 const NAME: &str = "unavailable.value.placeholder";
 
-/// The placeholder in the form that it has in each type.
+/// The placeholder's representation in each type.
 #[derive(Clone, Debug)]
 pub struct Placeholder {
     bytes: Vec<u8>,
@@ -19,7 +19,7 @@ pub struct Placeholder {
 }
 
 impl Placeholder {
-    /// The key of a sink. It has the name and the default of the source's.
+    /// The sink's config key, with the same name and default as the source's.
     pub const KEY: ConfigKey = ConfigKey::new(NAME, ConfigType::String, "What the source sends for a large value that has not changed.")
         .default("__debezium_unavailable_value")
         .check(|text| match Placeholder::parse(text) {
@@ -27,7 +27,7 @@ impl Placeholder {
             _ => Err("write a text, or hex: and pairs of digits".to_owned()),
         });
 
-    /// The cure for a value that a sink has neither been sent nor stored.
+    /// The repair advice for a value that a sink has neither received nor stored.
     pub const CURE: &str =
         "give the source's table REPLICA IDENTITY FULL, and read it again with ottla connect snapshot on the source connector";
 
@@ -35,7 +35,7 @@ impl Placeholder {
         Placeholder::parse(config.string(NAME)).unwrap_or_else(|| Placeholder::of_bytes(Vec::new()))
     }
 
-    /// Reads a text, or `hex:` and pairs of digits.
+    /// Reads a string, or `hex:` and pairs of digits.
     pub fn parse(text: &str) -> Option<Placeholder> {
         text.strip_prefix("hex:").map_or_else(|| Some(text.into()), hex::decode).map(Placeholder::of_bytes)
     }
@@ -54,7 +54,7 @@ impl Placeholder {
         &self.bytes
     }
 
-    /// Returns the one element that an array of UUIDs has.
+    /// Returns the placeholder element of a UUID array.
     pub fn uuid(&self) -> &str {
         &self.uuid
     }

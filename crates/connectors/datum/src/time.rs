@@ -1,4 +1,4 @@
-//! Dates and times as databases print them, and as Connect counts them.
+//! Converts dates and times between database text formats and Connect's epoch counts.
 //!
 //! An instant is its distance from the epoch, because jiff's `Timestamp` ends before 9999-12-31,
 //! which many tables use to mean "never".
@@ -11,13 +11,13 @@ use ottla_java::time::calendar::date_text;
 
 pub const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 
-/// What PostgreSQL's Java driver and Debezium make of `infinity` and `-infinity`.
+/// The sentinels that pgjdbc and Debezium use for `infinity` and `-infinity`.
 pub const INFINITY: i64 = 9_223_372_036_825_200_000;
 pub const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// What a clock in `db.timezone` shows.
+    /// A wall-clock time in `db.timezone`.
     Local(DateTime),
     Instant(SignedDuration),
 }
@@ -46,7 +46,7 @@ impl Moment {
         }
     }
 
-    /// Of a time that occurs twice when the clocks go back, this returns the first.
+    /// Resolves an ambiguous local time to the earlier instant.
     pub fn instant(self, zone: &TimeZone) -> SignedDuration {
         match self {
             Moment::Instant(instant) => instant,
@@ -73,7 +73,7 @@ pub fn offset_at(instant: SignedDuration, zone: &TimeZone) -> Offset {
     zone.to_offset(Timestamp::from_duration(instant).unwrap_or(end))
 }
 
-/// Counts whole units of so many nanoseconds, rounding toward the past.
+/// Converts to whole units of `unit_ns` nanoseconds, rounding down.
 pub fn count(instant: SignedDuration, unit_ns: i128) -> Option<i64> {
     instant.as_nanos().div_euclid(unit_ns).try_into().ok()
 }
@@ -118,12 +118,11 @@ pub fn clock(time: SignedDuration) -> String {
     )
 }
 
-/// Prints a date and time as SQL has it.
 pub fn sql_text(local: DateTime) -> String {
     format!("{} {}", local.date(), local.time())
 }
 
-/// Rewrites a text that begins with a date of this year for PostgreSQL, whose year 0 is 1 BC.
+/// Converts a date string to PostgreSQL's era notation, in which year 0 is 1 BC.
 pub fn with_era(text: String, year: i16) -> String {
     match text.trim_start_matches('-').split_once('-') {
         Some((_, rest)) if year <= 0 => format!("{:04}-{rest} BC", 1 - year),

@@ -16,7 +16,7 @@ pub fn plugins() -> Vec<Plugin> {
     ]
 }
 
-/// Runs work that may wait for a disk or a pipe on a thread of its own.
+/// Runs disk or pipe I/O on a blocking thread.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(ConnectError::failed)
 }

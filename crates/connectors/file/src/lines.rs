@@ -1,4 +1,4 @@
-//! Cuts the bytes of a growing file into lines.
+//! Splits the bytes of a growing file into lines.
 //!
 //! As in Java, a line ends with LF, CR or both, and a last line counts only once it has its end.
 
@@ -13,7 +13,7 @@ pub(crate) struct Lines {
     buffer: Vec<u8>,
     /// Where the next line begins in the buffer.
     start: usize,
-    /// How many bytes from there hold no line end.
+    /// The number of bytes after `start` already searched for a line ending.
     searched: usize,
     /// Where the next line begins in the file.
     position: u64,
@@ -30,7 +30,7 @@ impl Lines {
         self.position
     }
 
-    /// Returns the place in the file of the first byte that has not been pushed.
+    /// Returns the file position of the first byte not yet pushed.
     pub(crate) fn end(&self) -> u64 {
         self.position + self.hole + (self.buffer.len() - self.start) as u64
     }

@@ -1,7 +1,6 @@
 //! The task of the sink whose file is a named pipe.
 //!
-//! A pipe waits for its reader, at the opening and at each write. Here no thread waits with it, so
-//! any number of such tasks take none from other connectors, and each stops when it is told to.
+//! It uses non-blocking I/O, so tasks waiting for a reader hold no thread and can be stopped.
 
 use std::io;
 use std::time::Duration;

@@ -61,11 +61,11 @@ impl SinkConnector for FileSink {
     }
 }
 
-/// Opens the file, and returns whether its last line lacks its end.
+/// Opens the file, and returns whether its last line is unterminated.
 fn open(path: &Path) -> io::Result<(File, bool)> {
     let file = OpenOptions::new().create(true).append(true).open(path)?;
     let length = file.metadata()?.len();
-    // The task may lack the right to read the file or its directory, and can write all the same.
+    // The task may have write permission without being able to read the file or directory.
     if let Ok(directory) = File::open(std::path::absolute(path)?.parent().unwrap_or(path)) {
         let _ = directory.sync_all();
     }
@@ -79,10 +79,10 @@ struct Task {
     /// `None` stands for standard output.
     path: Option<Arc<str>>,
     file: Arc<File>,
-    /// A write that was cut short has left a part of a line, which the next line must not continue.
+    /// Whether a torn write left a partial line, which the next line must not continue.
     is_torn: bool,
     is_synced: bool,
-    /// The system reports lost data only once, so a later sync would prove nothing.
+    /// The OS reports an fsync failure only once, so a later success would prove nothing.
     has_failed_sync: bool,
 }
 

@@ -3,7 +3,7 @@
 //! Source: `FileStreamSourceConnector`, `FileStreamSourceTask`.
 //!
 //! Differs: Java counts characters and then skips as many bytes, so after a restart it repeats parts
-//! of a file that is not ASCII. Here the position counts bytes. Java also waits in silence at a
+//! of a file that is not ASCII. Here the position counts bytes. Java also waits silently at a
 //! position past the end of a file that was truncated, and loses the lines that are written before
 //! that position. Here such a file is read from its start.
 
@@ -95,19 +95,18 @@ struct Task {
     file: Option<Arc<File>>,
     is_missing: bool,
     lines: Lines,
-    /// The last bytes before those that are unread. It is empty before the first look.
+    /// The last bytes read. Empty before the first read.
     tail: Vec<u8>,
     topic: Arc<str>,
     batch_size: usize,
     context: Context,
 }
 
-/// What a look at the file has found.
 enum Found {
-    /// The bytes begin with the overlap.
+    /// The new bytes, preceded by the re-read tail.
     Bytes(Arc<File>, Vec<u8>),
     Missing,
-    /// The file no longer has what has been read, or was read to its end and has a successor.
+    /// The file was truncated, or was read to its end and has been rotated.
     Replaced,
 }
 
@@ -138,9 +137,9 @@ fn look(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Ve
     let length = file.read_at(&mut bytes, at - overlap(at) as u64)?;
     bytes.truncate(length);
     let Some((found, unread)) = bytes.split_at_checked(overlap(at)) else { return Ok(Found::Replaced) };
-    // A file may be truncated and grow past the position between two looks, as during a pause. If its
-    // writer does not append, that leaves zeros up to the old end. Those after the position stand
-    // for lines that were never read.
+    // A file may be truncated and grow past the position between two reads, as during a pause. If
+    // its writer does not append, that leaves zeros up to the old end. Those after the position
+    // stand for lines that were never read.
     let has_new_zeros = at > 0 && found != tail && found.iter().all(|byte| *byte == 0);
     let continues = if has_new_zeros { unread.first() != Some(&0) } else { found.ends_with(tail) };
     Ok(if continues { Found::Bytes(file, bytes) } else { Found::Replaced })
@@ -177,7 +176,7 @@ impl Task {
             return Ok(());
         };
         let (open, at, tail) = (self.file.take(), self.lines.end(), self.tail.clone());
-        // The allocator would keep a hundred chunks that a blocking thread makes and this one frees.
+        // Allocate here: the allocator would hoard chunks allocated on a blocking thread.
         let bytes = Vec::with_capacity(TAIL_BYTES + CHUNK_BYTES);
         match blocking(move || look(&path, open, at, &tail, bytes)).await?.map_err(ConnectError::failed)? {
             Found::Bytes(file, bytes) => {

@@ -1,4 +1,4 @@
-//! The keys that the sink and the source share, and a connection on which every wait has a limit.
+//! The config keys shared by the JDBC sink and source, and a connection with timeouts.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use crate::url::Url;
 
 pub(crate) type Drivers = &'static [&'static dyn Driver];
 
-/// The most characters of a server's message, which may repeat a value of any size.
+/// The maximum length of a server's error message, which may quote a value of any size.
 const MESSAGE_CHARS: usize = 600;
 
 pub(crate) const CONNECTION_KEYS: &[ConfigKey] = &[
@@ -43,8 +43,7 @@ const CONFLUENT_KEYS: &[ConfigKey] = &[
     ConfigKey::new("sql.quote.identifiers", Boolean, "False is the same as quote.sql.identifiers=never.").default("true"),
 ];
 
-/// Returns the keys that Confluent's connectors share, and these. Other keys that begin with
-/// `connection.` are parameters of the URL.
+/// Returns `keys` plus Confluent's shared keys. Other `connection.*` keys are URL parameters.
 pub(crate) fn config_def(keys: &[ConfigKey]) -> ConfigDef {
     ConfigDef::new(CONNECTION_KEYS).with_keys(CONFLUENT_KEYS).with_keys(keys).with_prefix("connection.")
 }
@@ -67,7 +66,6 @@ pub(crate) fn not_data(error: ConnectError) -> ConnectError {
     if error.kind() == ErrorKind::Data { ConnectError::failed(error) } else { error }
 }
 
-/// A database to which a task can connect.
 pub(crate) struct Database {
     driver: &'static dyn Driver,
     login: Login,

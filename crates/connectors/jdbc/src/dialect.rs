@@ -1,4 +1,4 @@
-//! The three kinds of SQL, and the names of tables in them.
+//! The three SQL dialects, and table identifiers.
 
 use std::fmt::{self, Display};
 
@@ -29,8 +29,7 @@ impl Dialect {
         }
     }
 
-    /// Quotes a name. SQLite gets backticks, because it reads an unknown name in double quotes as a
-    /// string.
+    /// Quotes a name. SQLite gets backticks, as it reads unknown double-quoted names as strings.
     pub fn quote(self, name: &str) -> String {
         match self {
             Dialect::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
@@ -48,7 +47,7 @@ impl Dialect {
         }
     }
 
-    /// Refuses a name that the database would cut short, so that two names never become one.
+    /// Rejects a name that the database would truncate, which could make two names collide.
     pub(crate) fn check_name(self, name: &str) -> Result<(), String> {
         if name.is_empty() || name.contains('\0') {
             Err(format!("the name {name:?} is empty or has a NUL character"))
@@ -60,7 +59,7 @@ impl Dialect {
     }
 }
 
-/// The name of a table, after those of its database and schema if they are given.
+/// A table name, optionally qualified by database and schema.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TableId(Vec<String>);
 
@@ -69,7 +68,7 @@ impl TableId {
         TableId(qualifier.into_iter().chain([name]).map(str::to_owned).collect())
     }
 
-    /// Splits a text at the dots that are not between double quotes or backticks.
+    /// Splits a string at the dots that are not between double quotes or backticks.
     pub fn parse(text: &str) -> TableId {
         let (mut parts, mut part, mut quote) = (Vec::new(), String::new(), None);
         let mut characters = text.chars().peekable();

@@ -1,4 +1,4 @@
-//! What a driver implements, and the tables and values that it handles.
+//! The database driver traits, with their table and value types.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use ottla_connect_api::Result;
 use crate::dialect::{Dialect, TableId};
 use crate::url::Url;
 
-/// What a driver needs to connect. The user and the password are among the URL's parameters.
+/// Connection settings. The user and password are among the URL's parameters.
 #[derive(Clone)]
 pub struct Login {
     pub url: Url,
-    /// How long the caller waits for an answer. The server should not wait longer for a lock.
+    /// The query timeout. The server's lock timeout should not exceed it.
     pub limit: Duration,
     /// Whether a database that is a file may be created.
     pub creates: bool,
@@ -22,7 +22,7 @@ pub struct Login {
 pub trait Driver: Send + Sync {
     fn dialect(&self) -> Dialect;
 
-    /// Returns what is wrong with a URL, without connecting.
+    /// Validates the URL without connecting.
     fn check(&self, login: &Login) -> Result<(), String>;
 
     async fn connect(&self, login: &Login) -> Result<Box<dyn Session>>;
@@ -30,8 +30,7 @@ pub trait Driver: Send + Sync {
 
 /// A connection. Dropping it rolls back its transaction.
 ///
-/// An error has the kind `Data` if the values of a row caused it, and `Retriable` if a new
-/// connection may succeed.
+/// Errors are `Data` if a row's values caused them, and `Retriable` if reconnecting may help.
 #[async_trait]
 pub trait Session: Send {
     /// Runs a statement that has no parameters and returns no rows.
@@ -70,7 +69,7 @@ pub type Row = Vec<Cell>;
 pub enum Cell {
     Null,
     Integer(i64),
-    /// An integer above the signed ones, on its way to MySQL. As a text it would not find its key.
+    /// An integer above `i64::MAX`, for MySQL. Sent as a string, it would not match its key.
     Unsigned(u64),
     Float(f64),
     Text(String),
@@ -105,23 +104,23 @@ pub enum SqlType {
     Float64,
     /// The precision and the scale, if the column limits them.
     Decimal(Option<(u32, i32)>),
-    /// The most characters, if the column limits them.
+    /// The maximum length in characters, if any.
     Text(Option<usize>),
     Json,
     Bytes,
     Date,
-    /// The digits of a second that the column keeps.
+    /// With its fractional-second precision.
     Time(u8),
-    /// A date and time in `db.timezone`, with the digits of a second that the column keeps.
+    /// A date and time in `db.timezone`, with its fractional-second precision.
     Timestamp(u8),
-    /// PostgreSQL's `timestamptz`, with the digits of a second that the column keeps.
+    /// PostgreSQL's `timestamptz`, with its fractional-second precision.
     ZonedTimestamp(u8),
     Array(Box<SqlType>),
     /// A type whose text the server reads and prints, such as `uuid` or an enum.
     Other,
     /// A column of SQLite in which each value has its own type.
     Any,
-    /// The same, but SQLite makes a number of each text that looks like one.
+    /// Like `Any`, but SQLite converts numeric-looking strings to numbers.
     Numeric,
     /// MySQL's `BIGINT UNSIGNED`. This and the rest occur only in the description of a table.
     Unsigned,
@@ -130,7 +129,7 @@ pub enum SqlType {
         is_single: bool,
         scale: u8,
     },
-    /// The digits after the point, and the point, both of which depend on the server's locale.
+    /// A money type, whose scale and decimal separator depend on the server's locale.
     Money {
         scale: i32,
         point: String,
@@ -149,10 +148,10 @@ pub enum SqlType {
     /// MySQL's `TIMESTAMP`: an instant, whose text is in the session's zone.
     SessionTimestamp {
         digits: u8,
-        /// The offset that this zone has now.
+        /// The session time zone's current UTC offset.
         offset_seconds: i32,
     },
-    /// PostgreSQL's `timetz`, with the digits of a second that the column keeps.
+    /// PostgreSQL's `timetz`, with its fractional-second precision.
     ZonedTime(u8),
     /// An interval, with the smallest unit that the column keeps.
     Interval(Unit),
@@ -174,7 +173,7 @@ pub enum Unit {
     Day,
     Hour,
     Minute,
-    /// A second with so many digits.
+    /// Seconds, with the fractional precision.
     Second(u8),
 }
 

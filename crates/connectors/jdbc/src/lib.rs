@@ -3,8 +3,7 @@
 //! A [`Driver`] runs statements and describes tables. All SQL that reads or writes rows is made
 //! here, in the [`Dialect`] that the [`Url`] names.
 //!
-//! Invariant: a name reaches a statement only through [`Dialect::quote`], and a record's value only
-//! as a parameter.
+//! Invariant: identifiers always pass through [`Dialect::quote`], and record values are parameters.
 //!
 //! Source: Aiven's `jdbc-connector-for-apache-kafka`, and `debezium-connector-jdbc` 3.6.1.
 //!

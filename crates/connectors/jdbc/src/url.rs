@@ -12,12 +12,11 @@ pub struct Url {
     pub dialect: Dialect,
     /// Whether the URL is for MariaDB's Java driver, which reads `useSSL` in its own way.
     pub is_mariadb: bool,
-    /// What stands between the name of the driver and the parameters.
+    /// The part between the driver name and the parameters.
     pub address: String,
     pub parameters: Parameters,
 }
 
-/// Where a database is.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Server {
     pub host: String,
@@ -36,7 +35,7 @@ impl Url {
             _ => return Err(format!("{FORMS}, because ottla has no other drivers")),
         };
         let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
-        // MariaDB's driver takes values as they stand, and the others read them as a web form's.
+        // MariaDB's driver takes values literally, while the others URL-decode them.
         let is_mariadb = driver == "mariadb";
         let mut parameters = Parameters(Vec::new());
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
@@ -108,7 +107,7 @@ impl Parameters {
         Some(self.0.remove(index).1)
     }
 
-    /// Takes a parameter that must be one of these words, and returns what stands for that word.
+    /// Removes an enumerated parameter and returns the matching value from `choices`.
     pub fn choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
         let Some(value) = self.take(name) else { return Ok(None) };
         match choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(&value)) {
@@ -121,14 +120,14 @@ impl Parameters {
         self.choice(name, &[("true", true), ("false", false)])
     }
 
-    /// Takes a time limit. Java reads 0 as no limit, and here it leaves the default.
+    /// Removes a timeout parameter. 0 means unlimited in Java, and the default here.
     pub fn limit(&mut self, name: &str, unit: Duration) -> Result<Option<Duration>, String> {
         let Some(value) = self.take(name) else { return Ok(None) };
         let count: u32 = value.parse().map_err(|_| format!("the parameter {name} must be a whole number"))?;
         Ok((count > 0).then(|| unit * count))
     }
 
-    /// Refuses what is left, except for `tuning`: parameters that only tune Java's driver.
+    /// Rejects unread parameters, except those in `tuning`, which only tune Java's driver.
     pub fn finish(self, tuning: &[&str]) -> Result<(), String> {
         match self.0.iter().find(|(name, _)| !tuning.iter().any(|known| known.eq_ignore_ascii_case(name))) {
             Some((name, _)) => Err(format!("ottla's driver does not have the connection parameter {name}; remove it")),

@@ -1,4 +1,4 @@
-//! What a sink does with a record that the other system will never take.
+//! How a sink handles records that the external system rejects permanently.
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
@@ -7,7 +7,7 @@ use ottla_connect_api::{
 
 use crate::keys::problem;
 
-/// Users have set levels for this name.
+/// A released logger name, which users' level settings refer to.
 const LOGGER: &str = "ottla_connector_http::bad_records";
 
 /// The meaning of a key such as `behavior.on.error`.
@@ -22,8 +22,7 @@ pub enum OnBadRecord {
 }
 
 impl OnBadRecord {
-    /// Reads the value of such a key. With `errors.tolerance=all` the worker gets the record in any
-    /// case, so that it is not missing from the dead letter queue.
+    /// Parses the setting. `errors.tolerance=all` overrides it, so dead letters are complete.
     pub fn new(config: &Config, word: &str) -> OnBadRecord {
         match word {
             _ if config.originals().get("errors.tolerance").is_some_and(|it| it.trim().eq_ignore_ascii_case("all")) => OnBadRecord::Report,
@@ -33,15 +32,15 @@ impl OnBadRecord {
         }
     }
 
-    /// Returns the problem of a `key` by which the sink skips records although the config names a dead
-    /// letter queue. The worker never sees those records, so the queue would silently lack them.
+    /// Returns a config error if `key` makes the sink skip records although a dead letter queue is
+    /// set. The worker never sees those records, so the queue would miss them.
     pub fn hides_dead_letters(self, config: &Config, key: &str) -> Option<ConfigProblem> {
         let has_queue = config.originals().get("errors.deadletterqueue.topic.name").is_some_and(|name| !name.trim().is_empty());
         (has_queue && matches!(self, OnBadRecord::Warn | OnBadRecord::Ignore))
             .then(|| problem(key, "the records that it skips reach the dead letter queue only with errors.tolerance=all"))
     }
 
-    /// Returns what the worker must be told about the record at `index`.
+    /// Applies the policy to the record at `index`. Returns any rejection for the worker.
     pub fn apply(self, records: &[SinkRecord], index: usize, error: ConnectError, context: &Context) -> Option<Rejection> {
         match self {
             OnBadRecord::Fail | OnBadRecord::Report => return Some(Rejection { index, error }),
@@ -56,8 +55,8 @@ impl OnBadRecord {
     }
 }
 
-/// The partitions in which a record is about to fail the task, each with that record's offset. The
-/// next task begins there, so what this one wrote after it would be out of order, and written twice.
+/// The offset of the fatal record in each partition. The next task restarts there, so anything
+/// written after it would be duplicated and out of order.
 #[derive(Default)]
 pub struct Stops(SinkOffsets);
 
@@ -75,7 +74,7 @@ impl Stops {
         self.0.get(&*record.origin.partition).is_some_and(|offset| record.origin.offset > *offset)
     }
 
-    /// Keeps offsets from passing the records that were left.
+    /// Caps `offsets` at the fatal records.
     pub fn limit(&self, offsets: &mut SinkOffsets) {
         for (partition, offset) in offsets {
             *offset = self.0.get(partition).map_or(*offset, |stop| *stop.min(offset));
@@ -83,14 +82,13 @@ impl Stops {
     }
 }
 
-/// Says where a record was read.
+/// Describes a record's topic, partition and offset for messages.
 pub fn place(record: &SinkRecord) -> String {
     let origin = &record.origin;
     format!("the record at offset {} of {}-{}", origin.offset, origin.partition.topic, origin.partition.partition)
 }
 
-/// Returns the error of a key or a value whose type does not suit the sink. With a schema, the
-/// records that follow have the same fault, so they must not all be skipped.
+/// Returns the error for an unsuitable type. With a schema it recurs, so it is not skippable.
 pub fn misshapen(data: &Data, message: String) -> ConnectError {
     if data.schema.is_some() && !data.value.is_null() { ConnectError::failed(message) } else { ConnectError::data(message) }
 }
@@ -105,13 +103,12 @@ pub fn missing_field(data: &Data, name: &str, message: String) -> ConnectError {
     if data.schema.as_deref().is_some_and(|schema| may_have(schema, name)) { ConnectError::data(message) } else { misshapen(data, message) }
 }
 
-/// Counts in the ledger a record that the sink skips by one of its own keys.
+/// Records in the ledger a record skipped because of the sink's own config.
 fn skipped(record: &SinkRecord, kind: &'static str, problem: &str, cure: &str, context: &Context) {
     context.record(&Discrepancy::new(kind, &record.origin.partition.topic, problem, cure), &record.origin);
 }
 
-/// Counts in the ledger a record without a value that the sink skips. `deleting` is the advice that
-/// makes the sink delete instead, if it can.
+/// Records a skipped tombstone in the ledger. `deleting` advises how to enable deletes.
 pub fn skipped_tombstone(record: &SinkRecord, deleting: Option<&str>, context: &Context) {
     let cure = format!("{}drop tombstones with the Filter transform", deleting.map(|it| format!("{it}, or ")).unwrap_or_default());
     skipped(record, "skipped-tombstone", "a record without a value was skipped, so nothing was deleted", &cure, context);

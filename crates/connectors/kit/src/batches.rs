@@ -1,5 +1,4 @@
-//! The task of a sink whose requests are not harmless to repeat. It sends batches in the order of
-//! their records, and finds the bad record of a batch by sending each half.
+//! A sink task for non-idempotent requests. It sends batches in order, and bisects failed ones.
 //!
 //! Invariant: while the task lives, it never repeats a request that the server has accepted.
 
@@ -12,13 +11,12 @@ use tokio::time::Instant;
 
 use crate::bad_records::{OnBadRecord, Stops};
 
-/// A record as it is sent.
 pub struct Item {
-    /// Empty if the receiver has only one.
+    /// Empty if the receiver has a single URL.
     pub url: String,
     /// Items share a request only if they have the same group and the same URL.
     pub group: String,
-    /// A deletion has none, and shares its request with no other item.
+    /// `None` for a deletion, which is always sent in its own request.
     pub body: Option<Vec<u8>>,
 }
 
@@ -27,7 +25,7 @@ pub trait Receiver: Send {
     /// Returns `None` for a record that is to be skipped.
     fn prepare(&mut self, record: &SinkRecord) -> Result<Option<Item>>;
 
-    /// Sends one request, with its retries. An error of the kind `Data` blames one of the items.
+    /// Sends one request, with its retries. An error of kind `Data` blames one of the items.
     async fn send(&mut self, items: &[Item]) -> Result<()>;
 }
 
@@ -89,7 +87,7 @@ impl BatchTask {
                 Err(error) => return Err(error),
             }
         }
-        // The ends of the batches that are being halved. The innermost one comes last.
+        // A stack of the end indexes of the batches being bisected.
         let (mut start, mut ends, began) = (0, Vec::new(), Instant::now());
         while start < items.len() {
             let end = ends.pop().unwrap_or_else(|| start + self.batch_length(&items[start..]));
@@ -134,7 +132,7 @@ impl SinkTask for BatchTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let is_repeated = |it: &Progress| records.iter().map(|record| &record.origin).take(it.done.len()).eq(&it.done);
         let mut progress = self.interrupted.take().filter(is_repeated).unwrap_or_else(|| {
-            // A stop whose rejection the worker never got would hold its partition for ever.
+            // If the worker never received the rejection, the partition would stay blocked.
             self.stops = Stops::default();
             Progress { done: Vec::new(), rejections: Vec::new() }
         });
@@ -170,7 +168,7 @@ mod tests {
 
     use super::*;
 
-    /// Refuses `x`, cannot prepare `u`, and is away the first time that it gets `w`.
+    /// Rejects `x`, fails to prepare `u`, and is unavailable the first time it gets `w`.
     struct Picky {
         accepted: Arc<Mutex<Vec<String>>>,
         was_away: bool,
@@ -198,8 +196,7 @@ mod tests {
         }
     }
 
-    /// Puts a record for each letter until that succeeds. Capitals are in another partition. It
-    /// returns the requests and the rejections.
+    /// Puts one record per letter, capitals in another partition. Returns requests and rejections.
     async fn put(letters: &str, on_error: OnBadRecord) -> (String, Vec<usize>) {
         let (requests, rejections, _) = put_in_slices(letters, on_error, Duration::MAX).await;
         (requests, rejections)

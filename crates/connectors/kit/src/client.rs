@@ -1,4 +1,4 @@
-//! Sends a request, and gives each failure the kind that tells the worker what to do.
+//! An HTTP client that classifies failures as Connect error kinds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use serde_json::Value;
 
 use crate::url;
 
-/// The most characters of another system's text that a message repeats.
+/// The maximum number of characters quoted from an external system's message.
 const MAX_EXCERPT: usize = 400;
 
 #[derive(Clone)]
 pub struct Client(HttpClient);
 
-/// A response, whatever its status is.
+/// An HTTP response with any status.
 pub struct Reply {
     pub server: String,
     pub status: StatusCode,
@@ -35,7 +35,7 @@ impl Client {
         Client(HttpClient::through(proxy, tls, Limits { connect_timeout, response_timeout, ..Limits::default() }))
     }
 
-    /// Sends a request once. The error is retriable if the server is away or late.
+    /// Sends a request once. Connection failures and timeouts are retriable.
     pub async fn send(&self, method: Method, url: &str, mut headers: HeaderMap, body: Bytes) -> Result<Reply> {
         let url = url::parse(url).map_err(ConnectError::failed)?;
         let server = url::server(&url);
@@ -67,12 +67,11 @@ impl Reply {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
-    /// Returns how many seconds the server has asked to be left alone.
     pub fn retry_after(&self) -> Option<Duration> {
         self.header(RETRY_AFTER.as_str())?.parse().ok().map(Duration::from_secs)
     }
 
-    /// Says who answered what. `detail` is the server's own explanation.
+    /// Describes the response for an error message. `detail` is the server's explanation.
     pub fn describe(&self, detail: &str) -> String {
         let Reply { server, status, .. } = self;
         match excerpt(detail).as_str() {
@@ -82,8 +81,7 @@ impl Reply {
         }
     }
 
-    /// Returns the error of a status that is not the fault of a record. `login` names the keys to
-    /// check if the server refuses the connector.
+    /// Returns the error for a status not caused by a record. `login` names the credential keys.
     pub fn error(&self, detail: &str, login: &str) -> ConnectError {
         let message = self.describe(detail);
         match self.status.as_u16() {
@@ -95,12 +93,12 @@ impl Reply {
     }
 }
 
-/// Returns whether a status means that the server is busy or unwell, so the request may succeed later.
+/// Returns whether a status is transient, so that a retry may succeed.
 pub fn is_passing(status: u16) -> bool {
     matches!(status, 408 | 429 | 500 | 502..)
 }
 
-/// Returns the beginning of a text from outside, as one line that a terminal only shows.
+/// Truncates untrusted text to one line that is safe to print on a terminal.
 pub fn excerpt(text: &str) -> String {
     let text = text.trim();
     match text.char_indices().nth(MAX_EXCERPT) {
@@ -109,7 +107,7 @@ pub fn excerpt(text: &str) -> String {
     }
 }
 
-/// Returns the value of `Authorization` for a user and a password.
+/// Returns an `Authorization` header value for HTTP basic authentication.
 pub fn basic(user: &str, password: &str) -> HeaderValue {
     HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))).expect("Base64 is valid in a header")
 }

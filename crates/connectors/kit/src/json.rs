@@ -1,5 +1,4 @@
-//! The JSON that sinks send. A null stays null, because the converter has already put in the defaults
-//! if the user wants them.
+//! Writes the JSON that sinks send. Nulls are kept: the converter has applied any defaults.
 
 use ottla_connect_api::{Data, Result, Schema, Value};
 use ottla_data::json::{Decimals, Style, write_plain};

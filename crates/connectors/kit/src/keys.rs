@@ -1,4 +1,4 @@
-//! Short forms for the tables of keys, and for the problems of their values.
+//! Shorthand constructors for config keys and validation errors.
 
 use ottla_connect_api::{ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError};
 
@@ -25,12 +25,12 @@ pub const fn number(name: &'static str, default: &'static str, min: i64, doc: &'
     ConfigKey::new(name, ConfigType::Long, doc).default(default).at_least(min)
 }
 
-/// The first word is the default.
+/// An enumerated key. The first value is the default.
 pub const fn choice(name: &'static str, words: &'static [&'static str], doc: &'static str) -> ConfigKey {
     text(name, doc).default(words[0]).one_of(words)
 }
 
-/// A key of the original that may only have its default.
+/// A key of the Java connector for which only the default is supported.
 pub const fn lacking(name: &'static str, default: &'static str, reason: &'static str) -> ConfigKey {
     text(name, "Only the default is supported.").default(default).fixed(reason)
 }

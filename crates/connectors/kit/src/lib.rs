@@ -1,4 +1,4 @@
-//! What the connectors over HTTP share: their client, their keys, batches and retries.
+//! Shared code for HTTP-based connectors: the client, config keys, batching and retries.
 //!
 //! Invariant: a message names a server, and never the rest of a URL, which may hold a secret.
 //!

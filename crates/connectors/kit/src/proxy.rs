@@ -1,11 +1,10 @@
-//! The proxy that the config of a connector names. Each original has its own keys for that.
+//! A connector's HTTP proxy settings. Each Java connector uses different key names.
 
 use ottla_connect_api::{Config, ConfigKey};
 use ottla_security::internal::http_client::Proxy;
 
 use crate::keys::{Checked, problem, secret, text};
 
-/// The names of a connector's keys.
 pub struct ProxyKeys {
     /// A host if there is a key for the port, and otherwise `[http://]HOST:PORT`.
     pub address: &'static str,

@@ -1,4 +1,4 @@
-//! Waits between the tries of a request, twice as long each time.
+//! Request retries with exponential backoff.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use ottla_connect_api::{ConnectError, Context, ErrorKind, Result};
 use ottla_wire::common::random::Random;
 use ottla_wire::internal::Backoff;
 
-/// The longest pause, unless the first one is longer.
+/// The maximum backoff, unless the initial one is longer.
 const MAX_PAUSE: Duration = Duration::from_secs(20);
-/// The longest pause for which a server can ask.
+/// The cap on a server's `Retry-After`.
 const MAX_ASKED_PAUSE: Duration = Duration::from_secs(60);
 
-/// The tries that are left. Each request takes a copy of its task's value.
+/// The remaining retries. Each request starts from a copy of its task's value.
 #[derive(Clone, Copy, Debug)]
 pub struct Retries {
     left: usize,

@@ -9,9 +9,8 @@ use ottla_connect_api::Config;
 
 const DEFAULT_POLL_INTERVAL_MS: u64 = 300_000;
 
-/// Returns the time after which a `put` must begin no further request. The other half of the
-/// interval is left for the request that is under way. A worker that has an interval of its own
-/// passes it to its tasks under the same key.
+/// Returns half of `max.poll.interval.ms`, after which a `put` must start no new request. A
+/// worker-level setting reaches the task under the same key.
 pub fn of(config: &Config) -> Duration {
     let own = config.originals().get("consumer.override.max.poll.interval.ms").and_then(|ms| ms.trim().parse().ok());
     Duration::from_millis(own.unwrap_or(DEFAULT_POLL_INTERVAL_MS) / 2)

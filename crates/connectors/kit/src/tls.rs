@@ -8,7 +8,7 @@ use ottla_security::tls::ClientTls;
 
 use crate::keys::Checked;
 
-/// Users have set levels for this name.
+/// A released logger name, which users' level settings refer to.
 const LOGGER: &str = "ottla_connector_http::tls";
 
 /// Returns the keys of TLS for a prefix such as `"https."`.
@@ -36,8 +36,7 @@ macro_rules! tls_keys {
     }};
 }
 
-/// Returns the client that the keys below `prefix` describe, unless none is set. `more` are further
-/// properties, under Kafka's names.
+/// Builds client TLS from the keys under `prefix`, if any, plus the properties in `more`.
 pub fn client_tls(config: &Config, prefix: &str, more: &[(&str, &str)]) -> Checked<Option<Arc<ClientTls>>> {
     let mut properties = config.with_prefix(prefix);
     properties.retain(|key, _| key.starts_with("ssl."));

@@ -1,4 +1,4 @@
-//! Asks a cluster which offsets its partitions have.
+//! Fetches the start and end offsets of partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -13,7 +13,7 @@ use ottla_wire::common::topic_name;
 use crate::keys::{CLIENT_PREFIXES, is_of_connection, is_own};
 use crate::policy::Policy;
 
-/// The pause that stands for an interval of 0 seconds.
+/// The interval used when 0 seconds is configured.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl Flow {
                 return Err(ConfigProblem::new(key, message));
             }
         }
-        // Whoever may send a config must not run programs as the worker, or read its secrets.
+        // Submitting a config must not allow running programs as the worker or reading its secrets.
         let is_of_worker = |key: &&String| (key.ends_with(".command") || key.contains(".config.providers")) && client_key(key).is_some();
         match config.originals().keys().find(is_of_worker) {
             Some(key) => {
@@ -77,7 +77,7 @@ impl Flow {
         }
     }
 
-    /// Returns what is wrong with a config, without asking a cluster.
+    /// Validates a config without contacting a cluster.
     pub(crate) fn problems(config: &Config, reads_source: bool) -> Vec<ConfigProblem> {
         let flow = match Flow::read(config, &Properties::new()) {
             Ok(flow) => flow,
@@ -101,12 +101,11 @@ impl Flow {
         self.config.string(if side == Side::Source { "source.cluster.alias" } else { "target.cluster.alias" })
     }
 
-    /// Returns the aliases of the source and the target.
     pub(crate) fn aliases(&self) -> [String; 2] {
         [Side::Source, Side::Target].map(|side| self.alias(side).to_owned())
     }
 
-    /// Returns what messages call a cluster, whose alias may be empty.
+    /// Returns a cluster's name for messages, since its alias may be empty.
     pub(crate) fn label(&self, side: Side) -> &str {
         match (self.alias(side), side) {
             ("", Side::Source) => "source",
@@ -144,8 +143,7 @@ impl Flow {
             && !self.policy.has_passed(topic, self.alias(Side::Target))
     }
 
-    /// Returns whether a flow like this one in the opposite direction would take the topic's copy for
-    /// an original, and bring it back.
+    /// Returns whether a reverse flow would treat the remote topic as local, and copy it back.
     pub fn hides_origin(&self, topic: &str) -> bool {
         match self.remote_topic(topic) {
             copy if copy == topic => !self.policy.is_heartbeats(topic),
@@ -189,7 +187,7 @@ impl Flow {
         shared.retain(|key, _| client_key(&format!("{role}.{key}")).is_some());
         properties.extend(shared);
         properties.extend(self.config.with_prefix(&format!("{name}.{role}.")));
-        // The worker's login goes only to the worker's address.
+        // The worker's credentials are sent only to the worker's own cluster.
         if side == Side::Target && !properties.contains_key("bootstrap.servers") {
             properties = self.worker.clone().into_iter().filter(|(key, _)| is_of_connection(key)).chain(properties).collect();
         }
@@ -218,8 +216,7 @@ impl Flow {
         Admin::connect(&config).await.map_err(|error| self.failure(side, "connect", &error))
     }
 
-    /// Returns a consumer that reports a lost position, and reads only committed records by
-    /// default.
+    /// Returns a consumer that reports out-of-range offsets, and defaults to `read_committed`.
     pub(crate) async fn consumer(&self, side: Side, fixed: &[(&str, &str)]) -> Result<Consumer> {
         let defaults = [("isolation.level", "read_committed"), ("max.poll.records", "2000")];
         let fixed = [&[("auto.offset.reset", "none"), ("allow.auto.create.topics", "false")], fixed].concat();
@@ -236,7 +233,6 @@ pub(crate) fn cluster_id(admin: &Admin) -> Option<String> {
     admin.cluster().metadata().cluster_id.clone()
 }
 
-/// As [`Flow::interval`].
 pub(crate) fn interval(config: &Config, activity: &str) -> Option<Duration> {
     let seconds = u64::try_from(config.integer(&format!("{activity}.interval.seconds"))).ok()?;
     config.boolean(&format!("{activity}.enabled")).then(|| Duration::from_secs(seconds).max(SHORTEST_INTERVAL))

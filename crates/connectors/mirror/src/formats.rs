@@ -2,8 +2,7 @@
 //!
 //! Source: `OffsetSync`, `Checkpoint`, `Heartbeat`, `MirrorUtils`.
 //!
-//! Differs: an offset sync has headers with runs, with its target and with the start of its task,
-//! which Java does not look at.
+//! Differs: offset syncs have extra headers (runs, target, task start), which Java ignores.
 
 use bytes::{Buf, BufMut, Bytes};
 use ottla_connect_api::{ConnectError, Data, JsonMap, Record, RecordHeader, Result, Schema, TopicPartition, Type, Value};
@@ -13,7 +12,7 @@ use crate::runs::{Pair, Run};
 
 /// Its value has four int64 for each run: `from`, `upstream`, `downstream` and `count`.
 const RUNS_HEADER: &[u8] = b"ottla.runs";
-/// Its value is the id of the cluster that has the copies.
+/// The header that holds the target cluster's id.
 const TARGET_HEADER: &[u8] = b"ottla.target";
 /// Its value has two int64: the fields of a [`Start`].
 const START_HEADER: &[u8] = b"ottla.start";
@@ -21,7 +20,7 @@ const VERSION: i16 = 0;
 /// No log gets this far, and the sum of two such numbers does not overflow.
 const MAX_OFFSET: i64 = 1 << 61;
 
-/// Kafka's protocol has limited the length of each string that gets here.
+/// The Kafka protocol has already bounded the length of these strings.
 fn put_string(bytes: &mut Vec<u8>, text: &str) {
     bytes.put_i16(text.len() as i16);
     bytes.put_slice(text.as_bytes());
@@ -62,21 +61,20 @@ pub(crate) fn target_header(cluster_id: Option<String>) -> RecordHeader {
     RecordHeader { key: Bytes::from_static(TARGET_HEADER), value: cluster_id.map(Bytes::from) }
 }
 
-/// Returns whether a sync says that its copies are in another cluster. Those of Java do not say.
+/// Returns whether a sync names a different target cluster. Java's syncs name none.
 pub(crate) fn has_other_target(headers: &[RecordHeader], own: &RecordHeader) -> bool {
     own.value.is_some() && headers.iter().any(|header| header.key == own.key && header.value.is_some() && header.value != own.value)
 }
 
-/// Orders the tasks which have copied a partition.
+/// A task's start, which orders the tasks that have copied a partition.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Start {
-    /// Where the topic of syncs ended when the task started.
+    /// The end offset of the offset-syncs topic when the task started.
     end_of_syncs: i64,
-    /// Clocks differ, so this decides only if no sync was written between two starts.
+    /// A tie-breaker only, because clocks may differ.
     time_ms: i64,
 }
 
-/// Returns the header with the [`Start`] of a task.
 pub(crate) fn start_header(end_of_syncs: Option<i64>, time_ms: i64) -> RecordHeader {
     let value = end_of_syncs.map(|end| Bytes::from([end, time_ms].map(i64::to_be_bytes).concat()));
     RecordHeader { key: Bytes::from_static(START_HEADER), value }
@@ -86,12 +84,12 @@ fn read_start(mut bytes: &[u8]) -> Option<Start> {
     Some(Start { end_of_syncs: offset(&mut bytes)?, time_ms: bytes.try_get_i64().ok()? })
 }
 
-/// Returns whether the sync at the offset `place` is of a task whose successor has written one
-/// before it. `newest` keeps the latest start among the syncs of a partition.
+/// Returns whether the sync at offset `place` comes from a zombie task, whose successor has already
+/// written one. `newest` tracks the partition's latest task start.
 pub(crate) fn is_of_replaced_task(headers: &[RecordHeader], place: i64, newest: &mut Start) -> bool {
     let value = headers.iter().find(|header| header.key == START_HEADER).and_then(|header| header.value.as_deref());
     let Some(start) = value.and_then(read_start) else { return false };
-    // A start after this place was counted in a topic of syncs that has been made again since.
+    // A start beyond this offset refers to an offset-syncs topic that was since re-created.
     let is_replaced = start < *newest && newest.end_of_syncs <= place;
     if !is_replaced {
         *newest = start;
@@ -108,7 +106,7 @@ pub(crate) fn read_runs(mut bytes: &[u8]) -> Option<Vec<Run>> {
     Some(runs)
 }
 
-/// Reads an offset sync. One of Java's is a run of one record.
+/// Parses an offset sync. A sync written by Java is a run of one record.
 pub(crate) fn read_sync(mut key: &[u8], mut value: &[u8], headers: &[RecordHeader]) -> Option<(TopicPartition, Vec<Run>)> {
     let (upstream, downstream) = (offset(&mut value)?, offset(&mut value)?);
     let runs = headers.iter().find(|header| header.key == RUNS_HEADER).and_then(|header| read_runs(header.value.as_ref()?));
@@ -118,7 +116,7 @@ pub(crate) fn read_sync(mut key: &[u8], mut value: &[u8], headers: &[RecordHeade
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
     pub(crate) group: String,
-    /// As the target calls it.
+    /// The partition, with its topic name in the target cluster.
     pub(crate) partition: TopicPartition,
     pub(crate) offsets: Pair,
     pub(crate) metadata: String,
@@ -210,7 +208,7 @@ mod tests {
         assert!(!is_ignored(Some(3), 3) && !is_ignored(Some(3), 10) && !is_ignored(Some(9), 11));
         assert!(is_ignored(Some(3), 12) && is_ignored(Some(3), 13));
         assert!(!is_ignored(Some(9), 14) && !is_ignored(None, 15));
-        // The topic of syncs has been made again.
+        // The offset-syncs topic was re-created.
         assert!(!is_ignored(Some(0), 0) && !is_ignored(Some(0), 20));
         assert!(!is_of_replaced_task(&[], 20, &mut Start { end_of_syncs: 9, time_ms: 0 }));
     }

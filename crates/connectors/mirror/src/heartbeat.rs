@@ -1,4 +1,4 @@
-//! `MirrorHeartbeatConnector`, which shows that a flow is alive by a record in the target.
+//! `MirrorHeartbeatConnector`, which writes heartbeats to the target to show that a flow is alive.
 //!
 //! Source: `MirrorHeartbeatConnector`, `MirrorHeartbeatTask`.
 

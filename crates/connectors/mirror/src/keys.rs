@@ -1,5 +1,4 @@
-//! The keys of the three connectors. Each accepts all of them, because MirrorMaker gives the three
-//! the same config.
+//! The three mirror connectors' config keys. Each accepts all, as they share one config.
 //!
 //! Source: `MirrorConnectorConfig`, `MirrorSourceConfig`, `MirrorCheckpointConfig`,
 //! `MirrorHeartbeatConfig`.
@@ -11,13 +10,12 @@ pub const SOURCE_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorSourceConn
 pub const CHECKPOINT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorCheckpointConnector";
 pub const HEARTBEAT_CLASS: &str = "org.apache.kafka.connect.mirror.MirrorHeartbeatConnector";
 pub(crate) const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
-/// The classes with which others kept the names of topics before Kafka had a policy for that.
+/// Third-party policy classes that predate Kafka's `IdentityReplicationPolicy`.
 const STRIMZI_POLICY: &str = "io.strimzi.kafka.connect.mirror.IdentityReplicationPolicy";
 pub(crate) const AWS_POLICY: &str = "com.amazonaws.kafka.samples.CustomMM2ReplicationPolicy";
 pub const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 pub(crate) const DEFAULT_POLICY: &str = "org.apache.kafka.connect.mirror.DefaultReplicationPolicy";
 
-/// The beginnings of the keys of clients.
 #[rustfmt::skip]
 pub(crate) const CLIENT_PREFIXES: [&str; 11] = [
     "source.cluster.", "source.consumer.", "source.producer.", "source.admin.",
@@ -27,8 +25,7 @@ pub(crate) const CLIENT_PREFIXES: [&str; 11] = [
 
 const NO_JAVA: &str = "Java classes do not run in ottla";
 const NO_JMX: &str = "ottla has no JMX, and its worker has /metrics";
-/// Differs: Java's list lacks the configs of schema validation, with which a copy would refuse the
-/// records that its own subjects do not have.
+/// Differs: also excludes schema validation configs, which would make the target reject records.
 const OWN_CONFIGS: &str = "follower.replication.throttled.replicas,leader.replication.throttled.replicas,\
                            message.timestamp.difference.max.ms,log.message.timestamp.before.max.ms,log.message.timestamp.after.max.ms,\
                            message.timestamp.type,unclean.leader.election.enable,min.insync.replicas,\
@@ -39,7 +36,7 @@ const fn key(name: &'static str, ty: ConfigType, default: &'static str, doc: &'s
 }
 
 const fn seconds(name: &'static str, default: &'static str) -> ConfigKey {
-    key(name, Long, default, "The seconds between two times. A negative number means never.").between(i64::MIN, i32::MAX as i64)
+    key(name, Long, default, "The interval in seconds. A negative number means never.").between(i64::MIN, i32::MAX as i64)
 }
 
 const fn replicas(name: &'static str, ty: ConfigType, default: &'static str) -> ConfigKey {
@@ -82,9 +79,9 @@ const KEYS: &[ConfigKey] = &[
     key("emit.heartbeats.enabled", Boolean, "true", "Whether to write heartbeats."),
     seconds("emit.heartbeats.interval.seconds", "1"),
     key("heartbeats.replication.enabled", Boolean, "true", "Whether heartbeats are copied even if topics does not name them."),
-    key("emit.offset-syncs.enabled", Boolean, "true", "Whether to note where the copies are. Checkpoints need that."),
-    key("offset-syncs.topic.location", Text, "source", "The cluster that has those notes.").one_of(&["source", "target"]),
-    key("offset.lag.max", Long, "100", "The most records between two such notes.").at_least(0),
+    key("emit.offset-syncs.enabled", Boolean, "true", "Whether to emit offset syncs. Checkpoints need them."),
+    key("offset-syncs.topic.location", Text, "source", "The cluster that stores the offset syncs.").one_of(&["source", "target"]),
+    key("offset.lag.max", Long, "100", "The maximum number of records between offset syncs.").at_least(0),
     replicas("replication.factor", Int, "2"),
     replicas("offset-syncs.topic.replication.factor", Short, "3"),
     replicas("checkpoints.topic.replication.factor", Short, "3"),
@@ -106,8 +103,7 @@ pub fn is_own(key: &str) -> bool {
     KEYS.iter().any(|own| own.facts().name == key)
 }
 
-/// Returns whether a client's key says where a cluster is or how to log in, so that it suits each
-/// kind of client.
+/// Returns whether a key is an address or security setting, which every client type accepts.
 pub fn is_of_connection(key: &str) -> bool {
     ["bootstrap.servers", "security.protocol"].contains(&key) || key.starts_with("sasl.") || key.starts_with("ssl.")
 }

@@ -5,8 +5,7 @@
 //! `runs` translates offsets. A `window` keeps the recent values of a metric. `ottla mirror-maker`
 //! is in `crates/connect/start`.
 //!
-//! Invariant: a translated offset is never after the copy of a record that the group has yet to
-//! read.
+//! Invariant: a translated offset never skips a record that the group has not read.
 //!
 //! Source: `org.apache.kafka.connect.mirror`, KIP-382.
 //!
@@ -34,7 +33,7 @@ pub fn plugins() -> Vec<Plugin> {
     ]
 }
 
-/// Reads any bytes as an offset sync and as a checkpoint, and translates by them.
+/// The fuzz target for parsing offset syncs and checkpoints, and translating with them.
 #[doc(hidden)]
 pub fn fuzz(bytes: &[u8]) {
     let mut table = runs::Runs::default();

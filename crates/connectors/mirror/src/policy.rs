@@ -1,4 +1,4 @@
-//! The names of copies and of internal topics.
+//! The replication policy: the names of remote topics and internal topics.
 //!
 //! Source: `DefaultReplicationPolicy`, `IdentityReplicationPolicy`,
 //! `MirrorSourceConnector.isCycle`.
@@ -11,7 +11,7 @@ pub(crate) const HEARTBEATS: &str = "heartbeats";
 
 pub struct Policy {
     pub is_identity: bool,
-    /// Under AWS's policy, a name that only ends like that of heartbeats is any other topic's.
+    /// Under AWS's policy, a name that merely ends in `heartbeats` is an ordinary topic.
     is_aws: bool,
     separator: String,
     internal_separator: String,
@@ -22,19 +22,19 @@ impl Policy {
         let separator = config.string("replication.policy.separator").to_owned();
         let is_shared = config.boolean("replication.policy.internal.topic.separator.enabled");
         let internal_separator = if is_shared { separator.clone() } else { ".".to_owned() };
-        // An empty alias and separator kept the names before there was a policy for that.
+        // An empty alias and separator were the way to keep names before the identity policy.
         let has_empty_prefix = separator.is_empty() && config.string("source.cluster.alias").is_empty();
         let is_identity = has_empty_prefix || config.string("replication.policy.class") != DEFAULT_POLICY;
         let is_aws = config.string("replication.policy.class") == AWS_POLICY;
         Policy { is_identity, is_aws, separator, internal_separator }
     }
 
-    /// Without a separator, no name tells where its records have been.
+    /// Without a separator, a topic's name does not reveal its upstream clusters.
     pub(crate) fn has_separator(&self) -> bool {
         !self.separator.is_empty()
     }
 
-    /// Heartbeats have a prefix under both policies, because their names tell the way they took.
+    /// Heartbeat topics are prefixed under both policies, to show their replication path.
     fn has_prefix(&self, topic: &str) -> bool {
         !self.is_identity || self.before_heartbeats(topic).is_some()
     }
@@ -47,7 +47,7 @@ impl Policy {
         if self.has_prefix(topic) { format!("{source}{}{topic}", self.separator) } else { topic.to_owned() }
     }
 
-    /// Returns whether a topic's name says that its records have been in this cluster.
+    /// Returns whether a topic's name shows that it was replicated through `cluster`.
     pub(crate) fn has_passed(&self, topic: &str, cluster: &str) -> bool {
         if cluster.is_empty() || !self.has_separator() {
             return false;

@@ -1,9 +1,9 @@
-//! Where the copies of a partition's records are, and the translation of an offset by that.
+//! Maps source offsets to target offsets, as runs of consecutive records.
 //!
 //! Differs: `OffsetSyncStore` keeps 64 single pairs of offsets, so a group goes back to the last
 //! pair before it. A run covers all records that follow each other on both sides.
 
-/// The least number of runs that a partition may keep.
+/// The lower bound of the per-partition run limit.
 pub(crate) const FEWEST_RUNS: usize = 64;
 
 /// Records that have consecutive offsets in the source and in the target.
@@ -16,7 +16,7 @@ pub(crate) struct Run {
     pub(crate) count: i64,
 }
 
-/// An offset in the source, and one in the target from which a reader misses nothing after it.
+/// A source offset, and a target offset from which a consumer misses none of its later records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pair {
     pub(crate) upstream: i64,
@@ -28,7 +28,7 @@ impl Run {
         Pair { upstream: self.upstream + self.count, downstream: self.downstream + self.count }
     }
 
-    /// Takes in the next run if it continues this one, and returns whether it does.
+    /// Merges `next` into this run if it is contiguous, and returns whether it was.
     pub(crate) fn extend(&mut self, next: &Run) -> bool {
         let continues = self.end() == Pair { upstream: next.upstream, downstream: next.downstream };
         self.count += if continues { next.count } else { 0 };
@@ -41,9 +41,9 @@ pub(crate) enum Translation {
     Exact(i64),
     /// No run covers the offset.
     Between {
-        /// The end of the run before it.
+        /// The end of the preceding run.
         before: Option<Pair>,
-        /// Where the run after it begins in the target.
+        /// The target offset at which the following run starts.
         after: Option<i64>,
     },
 }
@@ -55,13 +55,12 @@ pub(crate) struct Runs(Vec<Run>);
 impl Runs {
     /// Adds the newest run, and keeps at most `limit`.
     pub(crate) fn add(&mut self, run: Run, limit: usize) {
-        // A task that starts again copies all from there once more, so the later copies suffice.
+        // A restarted task copies everything from there again, so the newer runs suffice.
         self.0.truncate(self.0.partition_point(|old| old.upstream < run.from));
         if let Some(last) = self.0.last_mut() {
             last.count = last.count.min(run.from - last.upstream);
         }
-        // The target has lost records or was made again, so the old runs may point at other
-        // records.
+        // The target was truncated or re-created, so the old runs may point at other records.
         if self.0.last().is_some_and(|last| last.end().downstream > run.downstream) {
             self.0.clear();
         }
@@ -100,17 +99,16 @@ mod tests {
         Copy(usize),
         /// The target gets a marker, or the records of an aborted transaction.
         Marker,
-        /// The task starts again so many records earlier.
+        /// The task restarts this many records earlier.
         Restart(usize),
-        /// Records are copied, and the notes about them are lost.
+        /// Records are copied, but their offset syncs are lost.
         Unnoted(usize),
-        /// Java copies records, and notes only the last.
+        /// Java copies records, and writes a sync only for the last.
         Java(usize),
         TargetMadeAgain,
     }
 
-    /// The source's offsets that have records, and for each offset of the target what it is a copy
-    /// of.
+    /// The source's record offsets, and the source offset that each target offset mirrors.
     struct Model {
         source: Vec<i64>,
         target: Vec<Option<i64>>,

@@ -9,14 +9,14 @@ use ottla_connect_api::{ConnectError, Result};
 
 use crate::flow::{Flow, Side};
 
-/// Returns the replicas that `key` asks for. Its default needs no more brokers than there are.
+/// Returns the replication factor in `key`. The default is capped at the broker count.
 pub(crate) fn replicas(flow: &Flow, key: &str, admin: &Admin) -> Option<i16> {
     let brokers = admin.cluster().metadata().brokers.len().max(1) as i64;
     let wanted = flow.config.integer(key);
     Some(if flow.config.is_set(key) { wanted } else { wanted.min(brokers) } as i16).filter(|count| *count != -1)
 }
 
-/// Returns the error of a topic that was to get the replicas of `key`.
+/// Returns a topic creation error. `key` is the setting for its replication factor.
 pub(crate) fn not_created(flow: &Flow, side: Side, name: &str, key: &str, error: &ClientError) -> ConnectError {
     let advice = if error.is(ErrorCode::InvalidReplicationFactor) {
         format!("; lower or remove {key}")

@@ -48,7 +48,7 @@ impl Spread {
 
 #[derive(Default)]
 pub(crate) struct Window {
-    /// The older comes first, each with the time of its first value.
+    /// The older sample first, each with its start time.
     samples: [Option<(Instant, Spread)>; 2],
     /// All values since the start.
     total: Spread,
@@ -87,8 +87,7 @@ impl Window {
         }
     }
 
-    /// Reports the sum of all values under `name_count`, and the recent sum per second under
-    /// `name_rate`.
+    /// Reports the total as `name_count`, and the recent sum per second as `name_rate`.
     pub(crate) fn report_amount(&self, gauge: Gauge<'_>, labels: &[(&str, &str)], now: Instant, report: &mut Report<'_>) {
         let (recent, covered) = self.recent(now);
         for (suffix, value) in [("count", self.total.sum), ("rate", recent.sum / covered.as_secs_f64())] {

@@ -1,4 +1,4 @@
-//! Connects to MongoDB, and gives each call a time limit.
+//! Connects to MongoDB, and gives each call a timeout.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use ottla_connect_api::{Config, ConfigKey, ConfigProblem, ConfigType, ConnectErr
 
 pub(crate) const URI: &str = "connection.uri";
 const TIMEOUT: &str = "connection.timeout.ms";
-/// How long a call without a limit may be silent before the server is asked whether it is alive.
+/// How long a call without a timeout may take before the server is pinged.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) const KEYS: [ConfigKey; 2] = [
@@ -23,7 +23,6 @@ pub(crate) const fn fixed(name: &'static str, default: &'static str) -> ConfigKe
     ConfigKey::new(name, ConfigType::String, "Only the default is supported.").default(default).fixed("only the default is supported")
 }
 
-/// Returns the name of a class without its package.
 pub(crate) fn simple_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class)
 }
@@ -37,15 +36,15 @@ pub(crate) async fn options(config: &Config, key: &str) -> Result<ClientOptions>
     })
 }
 
-/// How long an answer may take, and the key that says so.
+/// A timeout, and the config key that sets it.
 pub(crate) type Limit = (Duration, &'static str);
 
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) client: Client,
-    /// Without one, a call may last as long as the server answers others.
+    /// If `None`, a call may take as long as the server responds to pings.
     limit: Option<Limit>,
-    /// The key that holds the login.
+    /// The config key that holds the credentials.
     login: &'static str,
 }
 
@@ -67,7 +66,7 @@ impl Connection {
         self.answer(call).await?.map_err(|error| self.failure(&error))
     }
 
-    /// Waits for what the driver answers, which may be an error.
+    /// Awaits a driver call with the timeout, and returns its raw result.
     pub(crate) async fn answer<T>(&self, call: impl IntoFuture<Output = T>) -> Result<T> {
         if let Some((limit, key)) = self.limit {
             let late = |_| ConnectError::failed(format!("MongoDB has not answered within {} ms ({key})", limit.as_millis()));
@@ -80,7 +79,7 @@ impl Connection {
         }
     }
 
-    /// Ends when the server no longer answers at all.
+    /// Completes when the server stops responding to pings.
     async fn silence(&self) -> ConnectError {
         loop {
             tokio::time::sleep(PATIENCE).await;
@@ -101,7 +100,7 @@ pub(crate) async fn validate(config: &Config) -> Vec<ConfigProblem> {
     Vec::from_iter(Connection::open(config).await.err().map(|error| ConfigProblem::new(URI, error.to_string())))
 }
 
-/// The driver has repeated what is safe to repeat, so the task fails and starts from its offsets.
+/// The driver has already done the safe retries, so the task fails and restarts.
 fn failure(error: &Error, login: &str) -> ConnectError {
     ConnectError::failed(match &*error.kind {
         ErrorKind::Authentication { message, .. } => format!("MongoDB has refused the login in {login}: {message}"),

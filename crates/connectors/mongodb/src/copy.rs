@@ -1,4 +1,4 @@
-//! Reads the documents that collections have.
+//! Snapshots the existing documents of collections.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,19 +15,19 @@ use crate::stream::Read;
 pub(crate) struct Copied {
     pub(crate) namespace: Arc<Namespace>,
     pub(crate) read: Read,
-    /// Whether it ends the whole copy.
+    /// Whether this is the snapshot's last document.
     pub(crate) is_last: bool,
 }
 
 pub(crate) struct Copy {
     connection: Connection,
     session: ClientSession,
-    /// The documents in an answer of the server, unless the server chooses.
+    /// The cursor batch size, or `None` for the server's default.
     batch_size: Option<u32>,
     /// The collections that are still to read, with their pipelines.
     waiting: std::vec::IntoIter<(Namespace, Vec<Document>)>,
     cursor: Option<(Arc<Namespace>, SessionCursor<Document>)>,
-    /// Only the document after it tells whether one is the last.
+    /// One document of lookahead, to detect the last one.
     ahead: Option<(Arc<Namespace>, Read)>,
 }
 
@@ -75,7 +75,7 @@ impl Copy {
     }
 }
 
-/// The future is boxed, because the compiler cannot prove that a caller of the driver's own is `Send`.
+/// Boxed, because the compiler cannot prove that callers of the driver's future are `Send`.
 fn aggregate<'a>(
     collection: &'a Collection<Document>,
     pipeline: Vec<Document>,

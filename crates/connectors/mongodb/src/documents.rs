@@ -1,4 +1,4 @@
-//! Makes documents of Connect's values and of Extended JSON.
+//! Converts Connect values and Extended JSON to BSON documents.
 
 use mongodb::bson::spec::BinarySubtype;
 use mongodb::bson::{Binary, Bson, DateTime, Document, JavaScriptCodeWithScope};
@@ -6,9 +6,9 @@ use ottla_connect_api::{ConnectError, Result, Value};
 use ottla_data::java_text::exact_text;
 use serde_json::{Value as Json, json};
 
-/// MongoDB stores no deeper document.
+/// MongoDB's maximum nesting depth.
 const MAX_DEPTH: usize = 100;
-/// The keys by which an object stands for a value of BSON.
+/// The keys of Extended JSON type wrappers.
 const WRAPPERS: [&str; 16] = [
     "$binary",
     "$code",
@@ -27,10 +27,10 @@ const WRAPPERS: [&str; 16] = [
     "$undefined",
     "$uuid",
 ];
-/// The pairs of keys that do the same.
+/// The Extended JSON type wrappers that have two keys.
 const PAIRS: [[&str; 2]; 3] = [["$binary", "$type"], ["$code", "$scope"], ["$regex", "$options"]];
 
-/// Returns whether an object with these keys stands for a value of BSON.
+/// Returns whether an object with these keys is an Extended JSON type wrapper.
 pub(crate) fn is_wrapper<'a>(mut keys: impl Iterator<Item = &'a str>) -> bool {
     match (keys.next().filter(|key| key.starts_with('$')), keys.next(), keys.next()) {
         (Some(only), None, _) => WRAPPERS.contains(&only),
@@ -84,7 +84,7 @@ pub(crate) fn stages(text: &str) -> Result<Vec<Document>> {
     stages.ok_or_else(|| ConnectError::config("it is not an array of stages"))
 }
 
-/// Returns the numbers and other words outside the strings of JSON text, with their places.
+/// Returns the unquoted tokens of a JSON document, such as numbers, with their offsets.
 fn bare_words(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let is_in_word = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
     let (bytes, mut at, mut is_quoted) = (text.as_bytes(), 0, false);
@@ -195,7 +195,7 @@ fn bson(value: &Value, depth: usize) -> Result<Bson> {
     })
 }
 
-/// Returns the JSON of a wrapper, which holds only what JSON has.
+/// Converts a type wrapper, which contains only JSON types, to JSON.
 fn plain(value: &Value, depth: usize) -> Result<Json> {
     Ok(match value {
         Value::Map(entries) => entries.iter().map(|(key, it)| Ok((exact_text(key), plain(it, deeper(depth)?)?))).collect::<Result<_>>()?,

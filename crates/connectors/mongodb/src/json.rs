@@ -23,14 +23,14 @@ static UNPRINTABLE: LazyLock<Regex> =
 enum Mode {
     /// The older form of Extended JSON.
     Strict,
-    /// It keeps every type.
+    /// Canonical Extended JSON, which preserves every type.
     Canonical,
     Relaxed,
     /// Plain JSON.
     Simplified,
 }
 
-/// What follows a comma.
+/// The whitespace after a comma.
 #[derive(Clone, Copy, PartialEq)]
 enum Layout {
     Spaced,
@@ -42,11 +42,11 @@ enum Layout {
 pub(crate) struct Formatter {
     mode: Mode,
     layout: Layout,
-    /// MongoDB's source escapes only what JSON requires, because its released keys must stay equal.
+    /// False for MongoDB's source, whose record keys must stay identical across releases.
     escapes_as_java: bool,
 }
 
-/// JSON text, and whether a reader would take one of its subdocuments for a value of another type.
+/// Formatted JSON, and whether a subdocument in it looks like an Extended JSON type wrapper.
 pub(crate) struct Written {
     pub(crate) text: String,
     pub(crate) is_ambiguous: bool,

@@ -1,4 +1,4 @@
-//! Enters in the ledger what both sources can miss or change.
+//! Records in the ledger the data that the MongoDB sources miss or alter.
 
 use mongodb::bson::Document;
 use ottla_connect_api::Context;
@@ -11,7 +11,7 @@ use crate::scope::{Namespace, Scope};
 pub(crate) struct Losses(pub(crate) Context);
 
 impl Losses {
-    /// Counts a case at the time of an event. A copied document has none.
+    /// Records a discrepancy at an event's time. Snapshot documents have no event.
     pub(crate) fn record(&self, discrepancy: &Discrepancy, event: Option<&Document>) {
         match event.and_then(|event| event.get_timestamp("clusterTime").ok()) {
             Some(time) => self.0.record(discrepancy, &format_args!("Timestamp({}, {})", time.time, time.increment)),

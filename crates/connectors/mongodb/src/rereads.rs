@@ -8,13 +8,13 @@ use std::collections::VecDeque;
 use ottla_connect_api::Context;
 use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest};
 
-/// A request, and the documents that were read for it.
+/// A request, and the number of documents read for it.
 type Counted = (SnapshotRequest, u64);
 
 pub(crate) struct Rereads {
     context: Context,
     running: Option<Counted>,
-    /// The requests that are read, each with the number of batches that must be written first.
+    /// The fully read requests, each with the batch count at which it is completely written.
     read: VecDeque<(u64, Counted)>,
     sent: u64,
     written: u64,
@@ -25,7 +25,7 @@ impl Rereads {
         Rereads { context, running: None, read: VecDeque::new(), sent: 0, written: 0 }
     }
 
-    /// Takes up the next request, and returns the name in it.
+    /// Starts the next request, and returns its collection name.
     pub(crate) fn begin(&mut self) -> Option<String> {
         let is_new = |request: &SnapshotRequest| self.read.iter().all(|(_, (known, _))| known != request);
         let request = self.context.snapshot_requests().into_iter().find(is_new)?;

@@ -68,8 +68,8 @@ impl Scope {
         Ok(databases)
     }
 
-    /// Returns what a database has of a `type`: `collection`, `view` or `timeseries`. A single
-    /// collection needs no list, for which its reader may lack the right.
+    /// Lists a database's namespaces of one kind: `collection`, `view` or `timeseries`. A
+    /// single-collection scope skips the listing, for which the user may lack permission.
     pub(crate) async fn list(&self, connection: &Connection, database: &str, kind: &str) -> Result<Vec<Namespace>> {
         if let Scope::Collection(own) = self {
             return Ok(Vec::from_iter((kind == "collection").then(|| own.clone())));

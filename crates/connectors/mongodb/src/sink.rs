@@ -1,4 +1,4 @@
-//! The sink. It writes the records in their order, and waits for a majority of the servers.
+//! The MongoDB sink. It writes records in order, with majority write concern.
 
 use std::collections::HashMap;
 
@@ -15,8 +15,8 @@ use crate::writes::{Command, DELETES, ID_STRATEGY, KEY_FIELDS, OVERWRITES, Strat
 const OVERRIDE: &str = "topic.override.";
 /// The size of MongoDB's largest document. A command may be a little larger.
 const MAX_BYTES: usize = 16 << 20;
-/// The codes by which MongoDB refuses one document, and not all: a bad value, name, type, path, id
-/// or size, a failed validation, and a duplicate in a unique index.
+/// The error codes that concern a single document: a bad value, name, type, path, id or size, a
+/// failed validation, and a duplicate in a unique index.
 const BAD_DOCUMENT: [i32; 18] = [2, 9, 14, 15, 28, 40, 52, 53, 56, 57, 66, 121, 171, 10334, 11000, 16755, 17419, 17420];
 
 pub(crate) fn config_def() -> ConfigDef {
@@ -93,7 +93,7 @@ struct Task {
 type Namespace<'a> = (&'a str, &'a str);
 
 struct Statement {
-    /// The place of its record.
+    /// The index of the statement's record.
     index: usize,
     command: Command,
     document: Document,
@@ -120,8 +120,7 @@ impl Task {
         }
     }
 
-    /// Sends as many statements as one command takes. It returns how many are done, of which the last
-    /// one may have been refused.
+    /// Sends one command. Returns the number of statements done, and any error of the last.
     async fn send(&self, (database, collection): Namespace<'_>, statements: &[Statement]) -> Result<(usize, Option<ConnectError>)> {
         let ((command, list), mut bytes) = (statements[0].command, 0);
         let fits = |statement: &&Statement| {

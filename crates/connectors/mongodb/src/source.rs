@@ -96,7 +96,7 @@ fn copies(config: &Config) -> bool {
     config.optional("startup.mode").map_or(config.boolean("copy.existing"), |mode| mode == "copy_existing")
 }
 
-/// Returns the source partition, which names the servers without the login.
+/// Returns the source partition, which names the servers without credentials.
 fn partition(config: &Config) -> JsonMap {
     let (scheme, rest) = config.string(URI).split_once("://").unwrap_or_default();
     let hosts = rest.split(['/', '?']).next().and_then(|authority| authority.rsplit('@').next()).unwrap_or("");
@@ -123,7 +123,7 @@ fn check_hosts(config: &Config, offsets: &Offsets) -> Result<()> {
     }
 }
 
-/// Returns an offset's resume token. An offset from the middle of the original's copy has none.
+/// Returns an offset's resume token. An offset from an unfinished Java snapshot has none.
 fn token(offset: &JsonMap) -> Option<Document> {
     parse(offset.get("_id")?.as_str()?).ok()?.as_document().filter(|token| token.contains_key("_data")).cloned()
 }
@@ -281,7 +281,7 @@ impl Records {
     }
 
     fn record(&self, event: &Document) -> Result<Option<Record>> {
-        // The original publishes no invalidation, which has no namespace.
+        // The Java connector does not publish invalidate events, which have no namespace.
         if event.get_str("operationType").is_ok_and(|operation| operation == "invalidate") {
             return Ok(None);
         }

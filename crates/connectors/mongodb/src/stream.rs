@@ -1,4 +1,4 @@
-//! Follows a change stream, and knows the token after which it continues.
+//! Reads a change stream, and tracks its resume token.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const CHANGE_STREAM_FATAL_ERROR: i32 = 280;
 const CHANGE_STREAM_HISTORY_LOST: i32 = 286;
 const BSON_OBJECT_TOO_LARGE: i32 = 10334;
 
-/// Its events are raw, because serde would take a user's field such as `$oid` for Extended JSON.
+/// Uses raw events, because serde would treat a user's field such as `$oid` as Extended JSON.
 type Cursor = ChangeStream<RawDocumentBuf>;
 
 /// A document or an event, and its size as BSON.
@@ -54,15 +54,15 @@ fn lacks_token(error: &Error) -> bool {
     refusal.code == CHANGE_STREAM_FATAL_ERROR && refusal.message.contains("resume token was not found")
 }
 
-/// What a source asks of the stream.
+/// The parameters of a change stream.
 pub(crate) struct Request {
     pub(crate) scope: Scope,
-    /// A time to start at counts only while there is no token.
+    /// A start time applies only while there is no resume token.
     pub(crate) options: ChangeStreamOptions,
     pub(crate) pipeline: Vec<Document>,
     /// Whether the fragments of a large event become one event again.
     pub(crate) joins_fragments: bool,
-    /// What a user does when the oplog has lost the token.
+    /// The advice to show when the resume token is no longer in the oplog.
     pub(crate) cure_for_lost_history: &'static str,
     pub(crate) cure_for_large_event: &'static str,
 }
@@ -70,7 +70,7 @@ pub(crate) struct Request {
 pub(crate) struct Stream {
     pub(crate) connection: Connection,
     pub(crate) request: Request,
-    /// The stream continues after this.
+    /// The resume token.
     pub(crate) token: Option<Document>,
     /// Whether the last error was that the oplog lacks the token.
     pub(crate) has_lost_history: bool,
@@ -94,19 +94,19 @@ impl Stream {
             self.token = cursor.resume_token().and_then(|token| serialize_to_document(&token).ok());
         }
         self.cursor = Some(cursor);
-        // A stream that has events at once has no token yet, and its first event has one.
+        // If events are available immediately, the first token comes with the first event.
         while needs_token && self.token.is_none() {
             self.next().await?;
         }
         Ok(())
     }
 
-    /// Gives up the server's cursor. The next event still follows the token.
+    /// Closes the server's cursor. The stream later resumes from the token.
     pub(crate) fn close(&mut self) {
         (self.cursor, self.partial) = (None, None);
     }
 
-    /// Begins at the present.
+    /// Restarts the stream from the current time.
     pub(crate) async fn start_again(&mut self) -> Result<()> {
         self.close();
         (self.token, self.request.options.start_at_operation_time) = (None, None);

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the stream continues at a token from before each copy, also before an interrupted one.
 //! So no change is missed, and one that falls into the copy follows it and wins. A token that the
-//! oplog has lost is never passed over in silence, whatever `errors.tolerance` says.
+//! oplog has lost is never passed over silently, whatever `errors.tolerance` says.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ use crate::stream::{Stream, WAIT, time_of};
 const BATCH_BYTES: usize = 4 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
-/// What differs between the sources.
+/// The behavior that differs between MongoDB's and Debezium's source.
 pub(crate) trait Format: Send + 'static {
     fn partition(&self) -> JsonMap;
 
@@ -28,12 +28,12 @@ pub(crate) trait Format: Send + 'static {
     /// Returns whether the changes of a collection in the scope become records.
     fn captures(&self, namespace: &Namespace) -> Result<bool>;
 
-    /// Returns whether a database in the scope can have such a collection.
+    /// Returns whether a database in the scope can contain captured collections.
     fn captures_database(&self, _name: &str) -> Result<bool> {
         Ok(true)
     }
 
-    /// Returns whether the first copy reads a captured collection.
+    /// Returns whether the initial snapshot reads a captured collection.
     fn copies(&self, namespace: &Namespace) -> Result<bool>;
 
     /// Compares the names in the config with what the captured databases have.
@@ -46,7 +46,7 @@ pub(crate) trait Format: Send + 'static {
         Ok(())
     }
 
-    /// Warns if a copy of everything would do that.
+    /// Warns if a full snapshot would publish data that the stream filters out.
     fn warn_of_copy(&mut self, _namespaces: &[Namespace]) {}
 
     /// Returns whether a drop is a record of its own.
@@ -66,9 +66,9 @@ pub(crate) trait Format: Send + 'static {
 pub(crate) struct Plan {
     pub(crate) copies_first: bool,
     pub(crate) follows: bool,
-    /// Whether a lost token leads to a new copy, and not to a failure.
+    /// Whether a lost resume token triggers a new snapshot instead of a failure.
     pub(crate) recovers: bool,
-    /// Whether it is known that the user wants all that the format captures. A pipeline hides that.
+    /// Whether to check for uncapturable collections. With a pipeline, the intent is unknown.
     pub(crate) checks_collections: bool,
     pub(crate) max_records: usize,
     pub(crate) copy_batch_size: Option<u32>,
@@ -100,7 +100,7 @@ impl<F: Format> Task<F> {
         Ok(Box::new(task))
     }
 
-    /// Passes an error of the stream on, unless a new copy makes up for it.
+    /// Propagates a stream error, unless a new snapshot recovers from it.
     async fn recover(&mut self, error: ConnectError) -> Result<()> {
         if !self.stream.has_lost_history {
             return Err(error);
@@ -163,7 +163,7 @@ impl<F: Format> Task<F> {
         self.begin_copy(vec![namespace]).await
     }
 
-    /// Looks for collections that the user expects and that no stream shows.
+    /// Looks for selected collections that produce no change events.
     async fn check_collections(&mut self) -> Result<()> {
         self.next_check = Instant::now() + CHECK_INTERVAL;
         for namespace in self.list("timeseries").await? {
@@ -175,7 +175,7 @@ impl<F: Format> Task<F> {
         self.format.check_names(&collections, &views)
     }
 
-    /// Enters a drop or a rename, which changes documents without events for them.
+    /// Records a drop or rename in the ledger, as it changes documents without events.
     fn check_event(&self, event: &Document) -> Result<()> {
         if !matches!(event.get_str("operationType"), Ok("drop" | "rename")) {
             return Ok(());
@@ -271,7 +271,7 @@ impl<F: Format> SourceTask for Task<F> {
         if let Some(token) = &self.stream.token {
             let offset = self.format.offset(token, self.copy.is_some() && !self.rereads.is_running())?;
             // No offset covers the records of a copy, so the worker does not repeat a failing one without
-            // end. But a transaction needs an offset to end within its time limit.
+            // end. But a transaction needs an offset to end within its timeout.
             let is_covered = self.copy.is_none() || self.is_transactional;
             if (is_covered && !batch.records.is_empty()) || self.reported.as_ref() != Some(&offset) {
                 batch.offsets.insert(self.format.partition(), offset.clone());

@@ -1,7 +1,7 @@
-//! Decides what the sink does for a record.
+//! Builds the MongoDB write statement for a sink record.
 //!
-//! Invariant: nothing in a record acts as an operator. A filter compares with `$eq`, and a name that
-//! begins with `$` makes the record a bad one where MongoDB would obey it.
+//! Invariant: record data never acts as an operator. Filters compare with `$eq`, and a `$` field
+//! name is a data error wherever MongoDB would interpret it.
 
 use mongodb::bson::oid::ObjectId;
 use mongodb::bson::{Bson, DateTime, Document, Timestamp, doc};
@@ -69,7 +69,7 @@ pub(crate) struct Strategy {
     fields: Vec<String>,
 }
 
-/// A way in which a collection does not get what a record says.
+/// A way in which the stored document differs from its record.
 pub(crate) enum Change {
     RoundedInteger,
     ReplacedId,
@@ -92,7 +92,7 @@ impl Change {
                 &format!("set {OVERWRITES}=true, or use ProvidedInKeyStrategy if the key has the _id"),
             ),
             Change::NestedField(name) => {
-                new("dotted-field", "an update has taken the dots in its name for a path", "use ReplaceOneDefaultStrategy").in_column(name)
+                new("dotted-field", "an update treated the dots in its name as a path", "use ReplaceOneDefaultStrategy").in_column(name)
             }
             Change::FilledTimestamp(name) => {
                 new("empty-timestamp", "MongoDB replaces a timestamp of zero with the present", "use UpdateOneDefaultStrategy")
@@ -144,7 +144,7 @@ impl Strategy {
         };
         match self.id {
             Id::Generated => Ok(ObjectId::new().into()),
-            // Topics that a transform has given one name have the same offsets.
+            // Topics merged by a transform would have colliding offsets.
             Id::Coordinates => {
                 let origin = &record.origin;
                 Ok(format!("{}#{}#{}", origin.partition.topic, origin.partition.partition, origin.offset).into())
@@ -201,7 +201,7 @@ impl Strategy {
             return self.deletes.then(delete).transpose();
         }
         let mut value = without_operators(document_of(&record.record.value).map_err(|error| error.context("the value"))?)?;
-        // MongoDB takes null for an id, so all records without one would share a document.
+        // MongoDB accepts null as an id, so all records without one would share a document.
         let id = match value.get("_id").filter(|id| !self.overwrites && **id != Bson::Null) {
             Some(id) => id.clone(),
             None if self.model == Model::ReplaceByBusinessKey
@@ -228,7 +228,7 @@ impl Strategy {
     }
 }
 
-/// MongoDB compares numbers by their values, and the converters of key and value may differ in type.
+/// Compares numbers by value as MongoDB does, since key and value may use different types.
 fn is_same_id(left: &Bson, right: &Bson) -> bool {
     match (left, right) {
         (Bson::Int32(narrow), Bson::Int64(wide)) | (Bson::Int64(wide), Bson::Int32(narrow)) => i64::from(*narrow) == *wide,
@@ -239,8 +239,7 @@ fn is_same_id(left: &Bson, right: &Bson) -> bool {
     }
 }
 
-/// If a schema rules out a document, the records that follow have the same fault, so they must not
-/// all be skipped.
+/// If the schema is not a document's, later records fail too, so the error is not skippable.
 fn document_of(data: &Data) -> Result<Document> {
     let may_be_one = matches!(data.value, Value::Null | Value::String(_) | Value::Bytes(_) | Value::Map(_) | Value::Struct(_));
     document(&data.value).map_err(|error| if may_be_one || data.schema.is_none() { error } else { ConnectError::failed(error) })
@@ -252,7 +251,7 @@ fn schema_lacks(data: &Data, field: &str) -> bool {
 
 fn without_operators(document: Document) -> Result<Document> {
     match document.keys().find(|name| name.starts_with('$')) {
-        Some(name) => Err(ConnectError::data(format!("MongoDB would take the field {name} for an operator"))),
+        Some(name) => Err(ConnectError::data(format!("MongoDB would treat the field {name} as an operator"))),
         None => Ok(document),
     }
 }

@@ -1,4 +1,4 @@
-//! Connections to MySQL and MariaDB: their options, TLS, time limits, and the kinds of their errors.
+//! MySQL and MariaDB connections: options, TLS, timeouts and error classification.
 
 use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ impl TlsMode {
     }
 }
 
-/// Where a server is, and how to log in. The files are in the format PEM.
+/// The server's address and credentials. The files are in PEM format.
 #[derive(Clone)]
 pub(crate) struct Options {
     pub(crate) host: String,
@@ -54,7 +54,6 @@ pub(crate) struct Options {
     pub(crate) truststore: Option<PathBuf>,
     /// The client's key and certificates.
     pub(crate) keystore: Option<PathBuf>,
-    /// The limit for connecting and logging in.
     pub(crate) connect_timeout: Duration,
     /// Statements that each connection runs first, in this order.
     pub(crate) init: Vec<String>,
@@ -147,8 +146,7 @@ fn read_pem(path: &Path, label: &str) -> Result<Vec<u8>> {
     }
 }
 
-/// Waits for a call of the driver. After the time limit the connection is in an unknown state, and
-/// must be dropped.
+/// Awaits a driver call with a timeout, after which the connection must be dropped.
 pub(crate) async fn within<T>(limit: Duration, call: impl Future<Output = mysql_async::Result<T>>) -> Result<T> {
     match tokio::time::timeout(limit, call).await {
         Ok(result) => result.map_err(|error| classify(&error)),
@@ -160,7 +158,6 @@ pub(crate) fn timed_out(limit: Duration) -> ConnectError {
     ConnectError::retriable(format!("the server has not answered for {} ms", limit.as_millis()))
 }
 
-/// Returns the number of the server's error.
 pub(crate) fn code(error: &Error) -> Option<u16> {
     match error {
         Error::Server(error) => Some(error.code),
@@ -168,7 +165,7 @@ pub(crate) fn code(error: &Error) -> Option<u16> {
     }
 }
 
-/// Gives an error of the driver its kind. `Data` means that the values of a row are at fault.
+/// Converts a driver error. `Data` means that a row's values are at fault.
 pub(crate) fn classify(error: &Error) -> ConnectError {
     match error {
         Error::Server(server) => {

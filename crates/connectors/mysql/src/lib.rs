@@ -1,4 +1,4 @@
-//! MySQL and MariaDB for ottla's Kafka Connect.
+//! The MySQL and MariaDB CDC source and JDBC driver for ottla's Kafka Connect.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

@@ -1,4 +1,4 @@
-//! PostgreSQL for ottla's Kafka Connect.
+//! The PostgreSQL CDC source and JDBC driver for ottla's Kafka Connect.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

@@ -71,7 +71,7 @@ pub(crate) fn of(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
     Ok(commands)
 }
 
-/// With a schema, the records that follow have the same fault, so they must not all be skipped.
+/// With a schema, later records would fail too, so the error must not be skippable.
 fn misshapen(data: &Data, message: &str) -> ConnectError {
     if data.schema.is_some() { ConnectError::failed(message) } else { ConnectError::data(message) }
 }
@@ -92,7 +92,7 @@ fn member(record: &Record) -> Result<Cow<'_, [u8]>> {
 
 type Pair<'a> = (Cow<'a, [u8]>, &'a Value);
 
-/// A null stays null, because the converter has already put in the defaults if the user wants them.
+/// Nulls are kept, because the converter has already applied any defaults.
 fn fields(data: &Data) -> Result<Vec<Pair<'_>>> {
     match &data.value {
         Value::Struct(fields) => {

@@ -1,4 +1,4 @@
-//! The keys of the two classes, and the settings that both come down to.
+//! Maps the config keys of the two Redis connector classes to common settings.
 
 use std::fmt::{self, Display};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use percent_encoding::percent_decode_str;
 const PORT: u16 = 6379;
 const NO_CLUSTER: &str = "the sink writes to one server, so put a proxy in front of a cluster";
 
-/// The longest time to live in seconds. Redis refuses one that overflows as milliseconds.
+/// The longest time to live in seconds. Redis rejects one that overflows as milliseconds.
 pub(crate) const MAX_TTL: i64 = 1 << 40;
 
 const SHARED: &[ConfigKey] = &[
@@ -140,11 +140,11 @@ impl Server {
         }
     }
 
-    /// Returns whether the URI asks for TLS. A login in the config replaces the URI's.
+    /// Parses the URI, and returns whether it enables TLS. Config credentials override its own.
     fn read_uri(&mut self, text: &str) -> Option<bool> {
         let uri = redis::parse_redis_url(text).filter(|uri| ["redis", "rediss"].contains(&uri.scheme()) && uri.query().is_none())?;
         let decoded = |text: &str| Some(percent_decode_str(text).decode_utf8_lossy().into_owned()).filter(|text| !text.is_empty());
-        // Java's client reads a login without a colon as the password.
+        // Java's client treats user info without a colon as the password.
         let (user, password) = uri.password().map_or(("", uri.username()), |password| (uri.username(), password));
         self.user = self.user.take().or(decoded(user));
         self.password = self.password.take().or(decoded(password));
@@ -192,7 +192,6 @@ impl Kind {
     }
 }
 
-/// How records are stored.
 pub(crate) struct Layout {
     pub(crate) kind: Kind,
     pub(crate) keyspace: String,
@@ -202,8 +201,7 @@ pub(crate) struct Layout {
     pub(crate) is_atomic: bool,
 }
 
-/// Returns Kafka's properties for the keys that are set. They are refused without TLS, because a
-/// user who has set them expects encryption.
+/// Maps the TLS keys to Kafka's properties. Fails if TLS is off, as the user expects it on.
 fn tls(config: &Config, switch: &str, is_on: bool, keys: TlsKeys) -> Result<Option<Tls>, ConfigProblem> {
     match keys.iter().find(|(key, _)| !is_on && config.optional(key).is_some()) {
         Some((key, _)) => Err(ConfigProblem::new(*key, format!("this key needs {switch}=true"))),

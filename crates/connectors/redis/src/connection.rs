@@ -1,4 +1,4 @@
-//! A connection to Redis on which every wait has a limit, and the kinds of the server's errors.
+//! A Redis connection with timeouts, and the classification of the server's errors.
 
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ async fn connect(server: &Server) -> Result<Transport> {
     let unreachable = |error| ConnectError::retriable(format!("cannot connect: {error}"));
     let socket = TcpStream::connect((server.host.as_str(), server.port)).await.map_err(unreachable)?;
     socket.set_nodelay(true).map_err(unreachable)?;
-    // The system would go on sending a batch that was given up, and it could undo later ones.
+    // Otherwise the OS keeps sending an abandoned batch, which could overwrite later ones.
     socket.set_zero_linger().map_err(unreachable)?;
     let Some(options) = &server.tls else { return Ok(Transport::Plain(socket)) };
     let settings = options.settings.clone();

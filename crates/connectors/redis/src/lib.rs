@@ -32,7 +32,7 @@ pub fn plugins() -> Vec<Plugin> {
     ]
 }
 
-/// The sink, with the function that reads the keys of its class.
+/// Holds the config parser of the connector class.
 struct RedisSink(fn(&Config) -> Result<(Server, Layout), ConfigProblem>);
 
 #[async_trait]
@@ -51,7 +51,7 @@ impl SinkConnector for RedisSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let (server, layout) = (self.0)(config).map_err(|problem| ConnectError::config(format!("{}: {}", problem.key, problem.message)))?;
         let mut task = Task { server, layout, context, connection: None };
-        // A wrong password shows now, and not when the first record comes.
+        // Connect now, so that a wrong password fails at startup.
         task.write(&[]).await?;
         Ok(Box::new(task))
     }
@@ -72,7 +72,7 @@ impl Task {
                 Err(error) if error.kind() == ErrorKind::Retriable && attempt < self.server.attempts => {
                     self.context.warn(&format!("{error} (attempt {attempt} of {})", self.server.attempts));
                 }
-                // Some commands may have run, so the worker must not take the call for harmless.
+                // Some commands may have run, so the worker must not retry the call.
                 Err(error) if error.kind() == ErrorKind::Retriable => return Err(ConnectError::failed(error)),
                 result => return result,
             }
@@ -134,7 +134,7 @@ impl Task {
             }
         };
         let foreign = self.foreign_keys(&mut connection, records).await;
-        // A bad record leaves the connection as it was, and the worker's search for it comes next.
+        // A bad record leaves the connection usable for the worker's bisection.
         let (pipeline, owners) = match foreign.and_then(|foreign| self.pipeline(records, foreign)) {
             Ok(both) => both,
             Err(error) => {
@@ -144,7 +144,7 @@ impl Task {
         };
         if !owners.is_empty() {
             let mut replies = connection.send(&pipeline).await?;
-            // The last reply of a transaction has those of its commands, unless one was refused.
+            // The last reply of a transaction has those of its commands, unless one was rejected.
             if self.layout.is_atomic
                 && let Some(Value::Array(results)) = replies.last_mut()
             {
@@ -153,7 +153,7 @@ impl Task {
             for (at, reply) in replies.iter().enumerate() {
                 let Value::ServerError(error) = reply else { continue };
                 let is_own_key = error.code() == "WRONGTYPE" && !self.layout.kind.is_collection();
-                // The record is sound, and after a change of redis.type the next ones fail too.
+                // Not a data error: after a change of redis.type, later records fail too.
                 return Err(match owners.get(at).filter(|_| is_own_key).map(|index| &records[*index].origin) {
                     Some(origin) => ConnectError::failed(format!(
                         "{}, for the record at offset {} of {}; delete that key, or check redis.type and redis.keyspace",

@@ -50,7 +50,7 @@ pub(crate) fn all() -> ConfigDef {
     with_confluent_keys(ConfigDef::new(KEYS).with_keys(&PROXY.keys()).with_keys(tls_keys!("salesforce.")))
 }
 
-/// Returns whether text can stand in a query as a name or an id. SOQL has no quotes for names.
+/// Returns whether a string is safe as a name or id in SOQL, which cannot quote names.
 pub(crate) fn is_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }

@@ -1,5 +1,5 @@
-//! The Salesforce source of ottla's Kafka Connect. Source: the REST API Developer Guide, and the
-//! SOQL Reference.
+//! The Salesforce source of ottla's Kafka Connect.
+//! Source: the REST API Developer Guide, and the SOQL Reference.
 //!
 //! A `reader` asks its `session` for the rows of an `object` that lie after a `position`.
 //!
@@ -66,7 +66,7 @@ impl SourceConnector for SalesforceSource {
     }
 }
 
-/// A query may take minutes, so the reader runs beside the task.
+/// Runs the reader in the background, because a query may take minutes.
 struct SalesforceTask {
     batches: mpsc::Receiver<Result<SourceBatch>>,
     running: JoinSet<()>,

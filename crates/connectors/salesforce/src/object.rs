@@ -26,12 +26,12 @@ pub(crate) struct Object {
 }
 
 impl Object {
-    /// `name` is valid in a query.
+    /// `name` must already be validated for use in a query.
     pub(crate) fn new(name: &str, description: &Json) -> Result<Object> {
         let mut fields = Vec::new();
         for field in description["fields"].as_array().into_iter().flatten() {
             let schema = match field["type"].as_str().unwrap_or_default() {
-                // The parts of the first two are fields of their own. A query has only the URL of a file.
+                // Compound fields also exist as parts. For a file, queries return only a URL.
                 "address" | "location" | "base64" => continue,
                 "boolean" => Schema::new(Type::Boolean),
                 "int" => Schema::new(Type::Int32),

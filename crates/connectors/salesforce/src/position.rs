@@ -12,7 +12,7 @@ pub(crate) struct Position {
     pub(crate) id: Option<String>,
 }
 
-/// Salesforce ignores the case of an object's name, so a change of it must not begin again.
+/// Object names are case-insensitive, so a change of case must not reset the position.
 pub(crate) fn partition(object: &str) -> JsonMap {
     JsonMap::from_iter([("object".to_owned(), object.to_lowercase().into())])
 }
@@ -34,8 +34,7 @@ impl Position {
         fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.into()))).collect()
     }
 
-    /// Returns the condition of the rows after this one. Its first part lets Salesforce use the
-    /// field's index.
+    /// Returns the SOQL condition for later rows. Its first term lets Salesforce use the index.
     pub(crate) fn condition(&self, field: &str) -> String {
         match (self.time, &self.id) {
             (time, Some(id)) => format!("{field} >= {time:.3} AND ({field} > {time:.3} OR Id > '{id}')"),

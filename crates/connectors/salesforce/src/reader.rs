@@ -21,11 +21,11 @@ use crate::object::Object;
 use crate::position::{self, Position};
 use crate::session::{Session, error_code, refusal};
 
-/// The most rows in a response of Salesforce.
+/// The maximum number of rows in a Salesforce response.
 const MAX_ROWS: usize = 2000;
 const MAX_EMPTY_RESPONSES: usize = 100;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// A request may take minutes, so the status says after this time what the task waits for.
+/// How long a request may take before the status shows a warning.
 const SILENCE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Reader {
@@ -39,7 +39,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Finds a wrong login or object at once. If the org is at its limit, `run` waits for that to end.
+    /// Fails fast on bad credentials or an unknown object. `run` waits out an API limit.
     pub(crate) async fn start(config: &Config, session: Session, context: Context, offsets: &Offsets) -> Result<Reader> {
         let since = config.optional("salesforce.since").and_then(|day| day.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok());
         let stored = offsets.get(&position::partition(config.string("salesforce.object"))).map(Position::of_offset).transpose()?;
@@ -78,7 +78,7 @@ impl Reader {
             return Err(refusal(reply));
         }
         let new = Object::new(self.config.string("salesforce.object"), &reply.json())?;
-        // Converters recognize a schema by its address.
+        // Reuse the old schema, because converters cache by schema pointer.
         let unchanged = self.object.take().map(|(old, _)| old).filter(|old| *old == new);
         let has_changed = unchanged.is_none();
         self.object = Some((unchanged.unwrap_or(new), self.session.now()));
@@ -100,7 +100,7 @@ impl Reader {
         request.await
     }
 
-    /// Sends a request when the org's limit allows it, and repeats it while Salesforce is away.
+    /// Sends a request within the org's API limit, and retries while Salesforce is unavailable.
     async fn get(&mut self, path: &str) -> Result<Reply> {
         let (backoff, percent) =
             (self.config.millis("salesforce.api.limit.backoff.ms"), self.config.count("salesforce.api.usage.max.percent"));

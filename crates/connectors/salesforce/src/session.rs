@@ -88,7 +88,7 @@ impl Session {
         self.clock.and_then(|(time, seen)| time.checked_add(seen.elapsed()).ok()).unwrap_or_else(Timestamp::now)
     }
 
-    /// Gets a resource below `/services/data/vVERSION`, and returns the response whatever its status is.
+    /// Sends a GET under `/services/data/vVERSION`, and returns the response with any status.
     pub(crate) async fn get(&mut self, path: &str) -> Result<Reply> {
         let mut is_new = false;
         loop {

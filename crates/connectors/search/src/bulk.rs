@@ -25,7 +25,7 @@ const MALFORMED: [&str; 8] = [
     "x_content_parse_exception",
 ];
 
-/// Parts of the reasons for which `illegal_argument_exception` strikes every document of an index.
+/// Fragments of `illegal_argument_exception` reasons that affect a whole index.
 const OF_INDEX: [&str; 4] = ["no write index", "op_type", "pipeline with id", "shards open"];
 
 #[derive(Debug, PartialEq, Eq)]
@@ -40,10 +40,9 @@ pub(crate) enum Outcome {
     },
 }
 
-/// Returns the outcome of each operation.
 pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Result<Vec<Outcome>> {
     let mut outcomes: Vec<Outcome> = operations.iter().map(|_| Outcome::Written).collect();
-    // The places of the operations that have no outcome yet, and how many of them a request takes.
+    // The indexes of the pending operations, and the maximum number per request.
     let (mut open, mut limit): (Vec<usize>, _) = ((0..operations.len()).collect(), operations.len());
     let mut retries = cluster.retries;
     while !open.is_empty() {

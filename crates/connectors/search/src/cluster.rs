@@ -1,4 +1,4 @@
-//! Sends requests to one node of a cluster, and turns to the next one when that fails.
+//! Sends requests to one node of a search cluster, and fails over to the next.
 
 use std::io::Write;
 
@@ -60,14 +60,13 @@ impl Cluster {
         })
     }
 
-    /// Finds a wrong address or password before the first record arrives. A user may lack the right
-    /// to read the cluster's version, and still be able to write.
+    /// Verifies the address and password. A user may be allowed to write but not read the version.
     pub(crate) async fn check_login(&mut self) -> Result<()> {
         let reply = self.call(Method::GET, "/", None).await?;
         if reply.status.is_success() || reply.status == 403 { Ok(()) } else { Err(refusal(&reply)) }
     }
 
-    /// Sends JSON, and returns the first response that is not a passing failure.
+    /// Sends JSON, and retries on transient failures.
     pub(crate) async fn call(&mut self, method: Method, path: &str, body: Option<&Value>) -> Result<Reply> {
         self.send(method, path, "application/json", body.map(Value::to_string).unwrap_or_default().into_bytes()).await
     }

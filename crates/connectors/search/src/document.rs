@@ -16,7 +16,7 @@ use crate::settings::{Settings, TIMESTAMP, Time};
 
 const DAY_MS: i64 = 86_400_000;
 
-/// A field's name, schema, value and form.
+/// A field's name, schema, value and encoding.
 type Member<'a> = (&'a str, Option<&'a Schema>, &'a Value, &'a Form);
 
 pub(crate) fn check_shape(settings: &Settings, record: &Record) -> Result<()> {
@@ -44,7 +44,7 @@ pub(crate) struct Writer<'a> {
     index: &'a str,
     /// Whether dates and maps get the shape that a mapping from the schema describes.
     is_mapped: bool,
-    /// The field that is being written, after those around it.
+    /// The path of the field being written.
     path: Vec<&'a str>,
     out: Vec<u8>,
     losses: Vec<Discrepancy>,
@@ -56,7 +56,7 @@ impl<'a> Writer<'a> {
         Writer { settings, record, index, is_mapped, path: Vec::new(), out: Vec::new(), losses: Vec::new() }
     }
 
-    /// Returns the document, and how it differs from the source. `earlier` is the one that it replaces.
+    /// Returns the document and its discrepancies. `earlier` is the document that it replaces.
     pub(crate) fn document(mut self, form: &'a Form, earlier: Option<&RawValue>) -> Result<(Vec<u8>, Vec<Discrepancy>)> {
         static RECORD_TIME: Value = Value::Null;
         let data = &self.record.value;
@@ -188,8 +188,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// A text keeps the digits below a millisecond, but the server reads it only with a year of four
-    /// digits.
+    /// A string keeps sub-millisecond digits, but the server parses only four-digit years.
     fn date(&mut self, datum: &Datum, value: &Value) -> Result<()> {
         let since = match datum {
             Datum::Text(sign @ ("infinity" | "-infinity")) => {

@@ -1,7 +1,6 @@
-//! Chooses the form in which each of Debezium's logical types goes into an index.
+//! Chooses how each of Debezium's logical types is represented in an index.
 //!
-//! A field is written as what it means, unless the index has mapped it in a way that would refuse
-//! that. It then keeps the form that it has in the record.
+//! A field is decoded to its logical value, unless the index's mapping would reject that.
 
 use ottla_connect_api::{Schema, Type};
 use ottla_connector_datum::debezium_name;
@@ -39,14 +38,14 @@ impl Meaning {
             Meaning::Decimal => json!({"type": "double"}),
             Meaning::Date => json!({"type": "date"}),
             Meaning::Clock | Meaning::Bits => json!({"type": "keyword"}),
-            // Queries that were written for a text name its field `keyword`.
+            // Queries written for a text mapping use its `keyword` subfield.
             Meaning::Word => json!({"type": "keyword", "fields": {"keyword": {"type": "keyword"}}}),
             // Any other mapping refuses some JSON: a scalar, or a name whose type differs between rows.
             Meaning::Json => json!({"type": "object", "enabled": false}),
         }
     }
 
-    /// Returns whether a field with this mapping takes the value as what it means.
+    /// Returns whether a field with this mapping accepts the decoded value.
     fn suits(self, mapped: &Value) -> bool {
         let ty = mapped["type"].as_str().unwrap_or("object");
         let is_object = ["object", "nested", "flattened", "flat_object"].contains(&ty);
@@ -60,18 +59,17 @@ impl Meaning {
         }
     }
 
-    /// Returns whether the server infers a mapping that suits it.
+    /// Returns whether dynamic mapping infers a suitable type.
     fn is_inferred(self) -> bool {
         !matches!(self, Meaning::Bits | Meaning::Json)
     }
 }
 
-/// The form of a value. An array has that of its items.
+/// How a value is written. An array uses the representation of its items.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Form {
     Plain,
     Meant(Meaning),
-    /// The form of each field of a struct.
     Fields(Vec<Form>),
 }
 
@@ -84,7 +82,7 @@ impl Form {
     }
 }
 
-/// Returns whether the forms of a schema depend on the index.
+/// Returns whether a schema has logical types, whose representation depends on the index.
 pub(crate) fn has_meanings(schema: &Schema) -> bool {
     match &schema.ty {
         Type::Array(items) => has_meanings(items),
@@ -92,7 +90,7 @@ pub(crate) fn has_meanings(schema: &Schema) -> bool {
     }
 }
 
-/// Returns whether a mapping says itself what becomes of the fields that it lacks.
+/// Returns whether a mapping has its own rules for dynamic fields.
 pub(crate) fn governs_new_fields(mapped: &Value) -> bool {
     let is_plain_object = mapped["type"].as_str().is_none_or(|ty| ty == "object") && mapped["enabled"] != false;
     !is_plain_object || !mapped["dynamic_templates"].is_null() || mapped["dynamic"] == "strict" || mapped["dynamic"] == "false"
@@ -102,7 +100,7 @@ pub(crate) struct Choice {
     pub(crate) form: Form,
     /// The mapping that the index must get first.
     pub(crate) missing: Option<Value>,
-    /// The fields that keep the form of the record.
+    /// The fields that keep their raw representation.
     pub(crate) kept: Vec<String>,
 }
 

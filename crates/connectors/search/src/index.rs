@@ -1,4 +1,4 @@
-//! Names the index or the data stream of a topic, and makes it with its mapping.
+//! Derives a topic's index or data stream name, and creates it with its mapping.
 
 use hyper::Method;
 use ottla_connect_api::{ConnectError, Result, Schema, Type};
@@ -15,7 +15,7 @@ const MAX_NAME_BYTES: usize = 255;
 const MAX_NAMESPACE_BYTES: usize = 100;
 
 /// Returns the name as the originals make it. A transform can put anything into a topic's name, so
-/// this refuses what a server would read as several indexes, or as a pattern.
+/// this rejects what a server would read as several indexes, or as a pattern.
 pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
     let cut = |text: &str, bytes| text[..text.floor_char_boundary(bytes)].to_owned();
     let index = || {
@@ -43,7 +43,7 @@ pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
     Ok(name)
 }
 
-/// Makes an index or a data stream unless it exists. If it has no mapping, it gets that of `schema`.
+/// Creates a missing index or data stream, and adds a mapping from `schema` if it has none.
 pub(crate) async fn prepare(cluster: &mut Cluster, settings: &Settings, name: &str, schema: Option<&Schema>) -> Result<()> {
     let path = format!("/{}", escape(name));
     let found = cluster.call(Method::HEAD, &path, None).await?;
@@ -132,7 +132,7 @@ async fn create_template(cluster: &mut Cluster, template: &str, stream: &str, ti
     create(cluster, &path, Some(&body)).await
 }
 
-/// Another task may have been faster.
+/// Creates a resource, and tolerates another task having created it first.
 async fn create(cluster: &mut Cluster, path: &str, body: Option<&Value>) -> Result<()> {
     let reply = cluster.call(Method::PUT, path, body).await?;
     match reply.status.is_success() || reply.json()["error"]["type"] == "resource_already_exists_exception" {

@@ -6,7 +6,7 @@ use ottla_connector_kit::keys::{choice, flag, lacking, list, number, secret, tex
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls_keys;
 
-const NULL_VALUES: &str = "What a record without a value does.";
+const NULL_VALUES: &str = "How to handle a record with a null value.";
 const WRITE_METHOD: &str = "Whether a record replaces its document, or is merged into it.";
 const RESOURCE_KIND: &str = "The kind of the existing resources to which topics are mapped.";
 const RESOURCES: &str = "The existing resource of each topic, as TOPIC:NAME,TOPIC:NAME.";
@@ -25,14 +25,14 @@ const SHARED: &[ConfigKey] = &[
     number("bulk.size.bytes", "5242880", -1, "The most bytes in a request, or -1."),
     number("max.buffered.records", "20000", 1, "The most records that wait after a conflict of versions."),
     number("max.in.flight.requests", "5", 1, "The most requests of a task at a time. A task never has more than one."),
-    number("linger.ms", "1", 0, "The longest that a record waits for others. It never does."),
+    number("linger.ms", "1", 0, "Has no effect: records never wait for a batch to fill."),
     flag("key.ignore", "false", "Whether a document's id is TOPIC+PARTITION+OFFSET instead of the key."),
     list("topic.key.ignore", "The topics for which key.ignore is true."),
     flag("schema.ignore", "false", "Whether the server infers the mapping, even if records have a schema."),
     list("topic.schema.ignore", "The topics for which schema.ignore is true."),
     flag("compact.map.entries", "true", "Whether a map with string keys is an object, and not a list of keys and values."),
     flag("drop.invalid.message", "false", "Whether a record that cannot become a document is skipped with a warning."),
-    choice("behavior.on.malformed.documents", &["fail", "warn", "ignore", "report"], "What a document does that the server refuses."),
+    choice("behavior.on.malformed.documents", &["fail", "warn", "ignore", "report"], "How to handle a document that the server rejects."),
     Placeholder::KEY,
 ];
 
@@ -60,7 +60,7 @@ const AIVEN: &[ConfigKey] = &[
     choice("behavior.on.null.values", &["ignore", "delete", "fail"], NULL_VALUES),
     choice("index.write.method", &["insert", "upsert"], WRITE_METHOD),
     choice("key.ignore.id.strategy", &["topic.partition.offset", "record.key", "none"], "A document's id if key.ignore is true."),
-    text("behavior.on.version.conflict", "What a record does whose document has a higher version. Without it, nothing is dropped.")
+    text("behavior.on.version.conflict", "How to handle a record whose document has a higher version. If unset, nothing is dropped.")
         .one_of(&["fail", "warn", "ignore", "report"]),
     flag("data.stream.enabled", "false", "Whether each topic goes to a data stream."),
     text("data.stream.prefix", "The first part of a data stream's name."),

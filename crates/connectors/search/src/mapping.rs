@@ -1,4 +1,4 @@
-//! Makes a mapping from a schema.
+//! Derives an index mapping from a schema.
 
 use ottla_connect_api::{Logical, Schema, Type};
 use serde_json::{Map, json};
@@ -14,7 +14,7 @@ pub(crate) fn mapping(schema: &Schema, has_compact_maps: bool) -> serde_json::Va
     mapping_within(schema, has_compact_maps, false)
 }
 
-/// The values of a map keep the form that they have in the record.
+/// Map values keep their raw representation.
 fn mapping_within(schema: &Schema, has_compact_maps: bool, is_in_map: bool) -> serde_json::Value {
     if let Some(meaning) = Meaning::of(schema).filter(|_| !is_in_map) {
         return meaning.mapping();

@@ -40,12 +40,12 @@ pub(crate) struct Operation {
     pub(crate) version: Version,
     pub(crate) document: Vec<u8>,
     pub(crate) origin: Origin,
-    /// The record's place in its `put`.
+    /// The record's index in its `put`.
     pub(crate) place: usize,
 }
 
 impl Operation {
-    /// Returns `None` for a record that asks for nothing. The caller adds the document.
+    /// Returns `None` for a record that needs no operation. The caller adds the document.
     pub(crate) fn new(settings: &Settings, index: Arc<str>, given: &SinkRecord, place: usize) -> Result<Option<Operation>> {
         let SinkRecord { record, origin } = given;
         let ids = settings.ids_of(&record.topic);
@@ -59,7 +59,7 @@ impl Operation {
         };
         let id = match ids {
             Ids::Key => id_of_key(&record.key)?,
-            // Topics that a transform has given one name have the same offsets.
+            // Topics merged by a transform would have colliding offsets.
             Ids::Position => format!("{}+{}+{}", origin.partition.topic, origin.partition.partition, origin.offset),
             Ids::ByServer => String::new(),
         };

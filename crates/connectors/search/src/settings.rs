@@ -1,4 +1,4 @@
-//! What the keys of either original say about documents and their indexes.
+//! The search sink's settings, parsed from Confluent's or Aiven's config keys.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use ottla_connector_kit::keys::{Checked, problem};
 
 pub(crate) const TIMESTAMP: &str = "@timestamp";
 
-/// The connector whose keys a config has.
+/// Which Java connector's config keys are in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Original {
     Confluent,
@@ -27,7 +27,7 @@ pub(crate) enum Ids {
 /// Where the records of a topic go.
 pub(crate) enum Naming {
     Index,
-    /// Some topics with an index of another name.
+    /// Index name overrides, by topic.
     Mapped(Vec<(String, String)>),
     /// Confluent's data streams, for which the cluster has a template.
     Stream {

@@ -1,4 +1,4 @@
-//! Writes the records of each `put`, and decides what a conflict of versions means.
+//! Writes the records of each `put`, and resolves version conflicts.
 //!
 //! A document's version is its record's offset. A record meets a higher version in a replay, but also
 //! if its key has moved to another partition, or its topic was made again. The task cannot tell these
@@ -6,9 +6,8 @@
 //! record that wrote the higher version follows and makes it obsolete. An operation that nothing has
 //! made obsolete is the latest of its key, and is written with the version that the document has.
 //!
-//! The higher version may also be the work of a task that has taken over the partition, of which
-//! this one has not heard yet. So an operation is written only after a commit, which the brokers
-//! take only from a partition's owner.
+//! The higher version may also come from a task that has taken over the partition. So a waiting
+//! operation is written only after a successful commit, which proves ownership.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,9 +36,9 @@ use crate::settings::{Ids, Settings};
 /// The longest that operations wait while records keep arriving.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 const MAX_WAITING_BYTES: usize = 32 << 20;
-/// Topics that are named after days come and go.
+/// Bounds memory when topic names keep changing, as with daily topics.
 const MAX_KNOWN_TOPICS: usize = 10_000;
-/// The schemas of one topic whose forms a task remembers.
+/// The maximum number of cached schemas per topic.
 const MAX_KNOWN_SCHEMAS: usize = 64;
 
 struct KnownIndex {
@@ -67,7 +66,7 @@ impl KnownIndex {
 #[derive(Default)]
 struct Pending {
     operations: Vec<Operation>,
-    /// The place of each document's latest operation among the first `searched`.
+    /// The index of each document's latest operation among the first `searched`.
     places: HashMap<Address, usize>,
     searched: usize,
 }
@@ -90,7 +89,7 @@ pub(crate) struct SearchTask {
     settings: Settings,
     cluster: Cluster,
     indexes: HashMap<Arc<str>, KnownIndex>,
-    /// The latest operation of each document whose version is higher. It has that version now.
+    /// The latest conflicting operation of each document, updated to the document's version.
     waiting: HashMap<Address, Waiting>,
     /// Since when operations wait, and how many bytes have been added to them.
     wait: Option<(Instant, usize)>,
@@ -153,7 +152,6 @@ impl SearchTask {
         operations.iter().take(self.settings.batch_records).take_while(fits).count().max(1)
     }
 
-    /// Returns the outcome of each operation.
     async fn write(&mut self, mut operations: &[Operation]) -> Result<Vec<Outcome>> {
         let (mut outcomes, limit) = (Vec::new(), self.settings.batch_timeout);
         let late = |_| ConnectError::failed(format!("a batch was not written within flush.timeout.ms, {} ms", limit.as_millis()));
@@ -169,13 +167,13 @@ impl SearchTask {
         let unknown = || ConnectError::failed(format!("the index {} reports a conflict without a version", operation.address.0));
         operation.version = Version::Offset(version.ok_or_else(unknown)?);
         self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
-        // Otherwise a key that has a record in every poll would wait for ever.
+        // Otherwise a key that has a record in every poll would wait forever.
         let is_cleared = self.waiting.get(&operation.address).is_some_and(|it| it.is_cleared && it.operation.version == operation.version);
         self.waiting.insert(operation.address.clone(), Waiting { operation, is_cleared });
         Ok(())
     }
 
-    /// Writes the operations that nothing has made obsolete, and that a commit has cleared.
+    /// Writes the waiting operations that were not superseded and that a commit has cleared.
     async fn settle(&mut self) -> Result<()> {
         // They stay in the map until they are written, so that a failure leaves their commits held.
         let operations: Vec<Operation> = self.waiting.values().filter(|it| it.is_cleared).map(|it| it.operation.clone()).collect();
@@ -244,7 +242,7 @@ async fn stored(cluster: &mut Cluster, (index, id): &Address) -> Result<Option<B
     }
 }
 
-/// Returns whether a stored document has all that a record has. An ingest pipeline may have added fields.
+/// Returns whether `stored` contains all of `own`. An ingest pipeline may add fields.
 fn includes(stored: &Value, own: &Value) -> bool {
     match (stored, own) {
         (Value::Object(stored), Value::Object(own)) => own.iter().all(|(name, own)| stored.get(name).is_some_and(|it| includes(it, own))),

@@ -1,5 +1,4 @@
-//! SQLite for ottla's Kafka Connect: the driver of the JDBC source and sink. Every call into SQLite
-//! runs on a thread that may block.
+//! The SQLite driver for ottla's JDBC source and sink. SQLite is called on blocking threads.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
@@ -48,7 +47,7 @@ impl Options {
             }
         }
         let busy_timeout = parameters.limit("busy_timeout", Duration::from_millis(1))?.unwrap_or(Duration::from_secs(3));
-        // A file has no login, and many configs have one all the same.
+        // SQLite has no credentials, but many configs set them anyway.
         parameters.finish(&["user", "password"])?;
         Ok(Options { path, busy_timeout: busy_timeout.min(login.limit), pragmas })
     }
@@ -124,7 +123,7 @@ impl Drop for SqliteSession {
 impl Session for SqliteSession {
     async fn command(&mut self, sql: &str) -> Result<()> {
         let (sql, is_commit) = (sql.to_owned(), sql == "COMMIT");
-        // SQLite alone refuses a rollback outside a transaction.
+        // SQLite alone rejects a rollback outside a transaction.
         self.call(
             move |connection| if sql == "ROLLBACK" && connection.is_autocommit() { Ok(()) } else { connection.execute(&sql, []).map(drop) },
         )

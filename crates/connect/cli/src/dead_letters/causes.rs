@@ -19,7 +19,7 @@ use crate::status::cause;
 /// Further causes count as one, so that messages which quote their records cannot fill the memory.
 const MAX_CAUSES: usize = 1000;
 
-/// The dead letters with one cause. The rest is of the one that was read last.
+/// Dead letters grouped by cause. The details come from the last one read.
 pub struct Cause {
     pub count: u64,
     pub stage: String,

@@ -20,13 +20,12 @@ use crate::client::{Client, text};
 use crate::lag::{offsets, partitions_of};
 use crate::subscription::Subscription;
 
-/// The beginning of the headers that a worker adds.
+/// The prefix of the error headers that a worker adds.
 pub(super) const HEADERS: &str = "__connect.errors.";
 pub(super) const HEADERS_KEY: &str = "errors.deadletterqueue.context.headers.enable";
 const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 const POLL: Duration = Duration::from_millis(100);
 
-/// What the consumer of a [`Queue`] needs.
 pub const CONSUMER_PROPERTIES: [(&str, &str); 4] = [
     ("enable.auto.commit", "false"),
     ("isolation.level", "read_committed"),
@@ -50,12 +49,12 @@ pub(super) fn header<'a>(record: &'a ConsumerRecord, name: &str) -> Option<Cow<'
     found.value.as_deref().map(String::from_utf8_lossy)
 }
 
-/// Returns the time of a letter's record. The letter of an old one has the time of its writing.
+/// Returns the original record's timestamp. An old record's dead letter is stamped when written.
 pub(super) fn record_time(letter: &ConsumerRecord) -> i64 {
     header(letter, "timestamp").and_then(|time| time.parse().ok()).unwrap_or(letter.timestamp)
 }
 
-/// Returns whether a letter only says where its record is, because that was too large for the queue.
+/// Returns whether a dead letter only points to its record, which was too large for the queue.
 pub(super) fn lacks_record(letter: &ConsumerRecord) -> bool {
     header(letter, "omitted.bytes").is_some()
 }
@@ -70,9 +69,9 @@ pub struct Queue {
     pub group: String,
     pub(super) admin: Admin,
     consumer: Consumer,
-    /// Each offset of the group has it, because an offset in an earlier topic of this name means nothing.
+    /// Stored with each committed offset, to ignore offsets from a deleted topic of the same name.
     topic_id: String,
-    /// Where the reading stops. A caller may lower them before it begins.
+    /// The end offsets. A caller may lower them before reading.
     pub ends: BTreeMap<TopicPartition, i64>,
     /// The partitions that have not been read to their ends.
     unread: Vec<TopicPartition>,
@@ -159,7 +158,7 @@ impl Queue {
         }
     }
 
-    /// Returns the offsets that say that these records have been sent again.
+    /// Returns the offsets to commit once these records are resent.
     pub(super) fn after(&self, records: &[ConsumerRecord]) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let mut offsets = BTreeMap::new();
         for record in records {

@@ -26,16 +26,16 @@ use crate::client::Client;
 use crate::lag::partitions_of;
 
 const INCOMPLETE: &str = "not all were sent; another run continues where this one ended";
-const OWN_TOPIC: &str = "add a topic of its own to the connector's, and name that with --to-topic";
-/// A repeat that follows its first letter after more than these is sent too.
+const OWN_TOPIC: &str = "subscribe the connector to a dedicated topic, and pass that with --to-topic";
+/// The deduplication window, in dead letters. Duplicates further apart are both sent.
 const MAX_SEEN: usize = 1_000_000;
-/// The largest letter that a worker writes by default.
+/// The default maximum size of a dead-letter record.
 const MAX_LETTER_BYTES: &str = "67108864";
-/// How many letters without their records get a warning of their own.
+/// The maximum number of individual warnings about dead letters that lack their record.
 const MAX_NAMED: usize = 10;
 
-/// Finds the repeats among dead letters. A task that starts again writes another letter for each
-/// bad record since its last commit, which for a sink of objects is its last cut.
+/// Detects duplicate dead letters. A restarted task writes another one for each bad record since
+/// its last commit, which for an object store sink is its last file rotation.
 #[derive(Default)]
 struct Seen(HashSet<(i64, u64)>);
 
@@ -45,21 +45,20 @@ impl Seen {
         if self.0.len() >= MAX_SEEN {
             self.0.clear();
         }
-        // A topic that was made again has other records at the same offsets.
+        // A re-created topic has different records at the same offsets.
         let content = (record_time(record), record.key.as_deref(), record.value.as_deref());
         let hash = self.0.hasher().hash_one((header(record, "topic"), header(record, "partition"), content));
         !self.0.insert((offset, hash))
     }
 }
 
-/// Warns of a sink that stops at a bad record, and so writes it by itself once the cause is gone.
+/// Warns if the sink fails on bad records, because it then retries them itself.
 fn rereads(queue: &Queue, plan: &Plan) -> Option<String> {
     let connector = &queue.connector;
     (!queue.is_tolerant && !plan.is_empty())
         .then(|| format!("'{connector}' lacks errors.tolerance=all, so it reads a bad record again by itself, and would get it twice"))
 }
 
-/// A topic that gets dead letters.
 #[derive(Default)]
 struct Target {
     count: u64,
@@ -82,7 +81,7 @@ impl Target {
 
 type Plan = BTreeMap<String, Target>;
 
-/// The letters that cannot be sent, because they only say where their records are.
+/// The dead letters that cannot be resent because they only point to their records.
 #[derive(Default)]
 struct Omitted {
     count: usize,
@@ -108,7 +107,7 @@ impl Omitted {
     }
 }
 
-/// The dead letters that wait, checked and ready to be sent.
+/// The pending dead letters, validated and ready to resend.
 pub struct Resending {
     pub queue: Queue,
     plan: Plan,
@@ -203,7 +202,7 @@ pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Cl
 /// Anybody who may write to the queue can set a header, so the topic must be one of the connector's.
 fn target_of(queue: &Queue, record: &ConsumerRecord, to_topic: Option<&str>) -> Result<String, Failure> {
     let place = || format!("the dead letter at {}:{}", record.partition, record.offset);
-    let advice = "name a topic for all with --to-topic";
+    let advice = "choose one topic for all records with --to-topic";
     match (to_topic, header(record, "topic")) {
         (Some(topic), _) if topic == queue.topic => Err(Failure::new(format!("{topic} is the dead letter queue itself"))),
         (Some(topic), _) if queue.subscription.has(topic) => Ok(topic.to_owned()),
@@ -233,7 +232,7 @@ async fn count(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<(Pla
     Ok((plan, omitted))
 }
 
-/// Finds who else reads the topics, and refuses one in which an old record would erase a newer one.
+/// Finds other consumers of the topics. Rejects compacted ones, where a resend erases newer data.
 async fn inspect(queue: &Queue, plan: &mut Plan) -> anyhow::Result<()> {
     for (topic, target) in plan.iter_mut() {
         target.partitions = partitions_of(&queue.admin, topic).await.with_context(|| format!("cannot send to {topic}"))?.len();

@@ -1,7 +1,7 @@
-//! Finds each record's schema in the registry, and remembers the plans.
+//! Looks up each record's schema in the registry, and caches the conversion plans.
 //!
-//! Only what is wrong with a record itself is an error of the kind `Data`. A registry that is down,
-//! or that refuses the login or a new version, must not make a worker skip records.
+//! Only what is wrong with a record itself is an error of kind `Data`. A registry that is down,
+//! or that rejects the login or a new version, must not make a worker skip records.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -60,28 +60,28 @@ struct RegistryConverter {
     strategy: SubjectNameStrategy,
     choice: SchemaChoice,
     normalize: bool,
-    /// By a topic and the address of a schema, which the entry keeps from being used again.
+    /// Keyed by topic and schema pointer. The entry holds the schema, so the pointer is not reused.
     by_address: Cache<(String, usize), (Option<SchemaRef>, Arc<Target>)>,
-    /// By a topic and the name and text of a schema, for connectors that make equal schemas again and
-    /// again. The latest version needs no text, and then only the name chooses its Protobuf message.
+    /// Keyed by topic, schema name and schema text, for connectors that keep rebuilding equal
+    /// schemas. With the latest version the text is omitted, and the name selects the Protobuf
+    /// message.
     by_text: Cache<(String, Option<String>, String), Arc<Target>>,
     writers: Writers<Arc<Writer>>,
     notices: Notices,
     nulls: ReplacedNulls,
 }
 
-/// How records are written.
+/// The schema framing and conversion plan for serializing records.
 struct Target {
     frame: Frame,
     plan: Box<dyn Plan>,
 }
 
-/// A schema with which records were written.
 struct Writer {
     schema: ResolvedSchema,
-    /// One for each Protobuf message that records have had, and one in all for the other formats.
+    /// One plan per Protobuf message type seen, or a single plan for other formats.
     plans: ottla_wire::internal::sync::Mutex<Plans>,
-    /// Only a record that may lack the path of its message needs it.
+    /// Parsed lazily, only for records that may lack Protobuf message indexes.
     parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
 }
 
@@ -236,7 +236,7 @@ impl Converter for RegistryConverter {
         };
         let read = self.reader(&writer, path).and_then(|plan| plan.read(bytes.slice_ref(data), &|text| self.warn(topic, text)));
         let read = read.map_err(|error| error.context(format_args!("schema {}", framed.id)))?;
-        // Only this format's reader puts a default in the place of a null.
+        // Only this format's reader puts a default instead of a null.
         if self.schema_type == SchemaType::Json {
             self.nulls.read_text(topic, data, &read.value);
         }

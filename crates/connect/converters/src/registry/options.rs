@@ -1,4 +1,4 @@
-//! The keys of the three converters.
+//! The config keys of the Avro, Protobuf and JSON Schema converters.
 
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigType};
 use ottla_data::registry::Options;

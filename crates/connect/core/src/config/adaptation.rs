@@ -1,5 +1,5 @@
-//! Turns a config that was written for a Java plugin of any age into one that ours reads, by the
-//! rules of [`super::originals`]. The stored config stays as the user wrote it.
+//! Translates a config for any version of a Java plugin into one for the native plugin, using the
+//! rules in [`super::originals`]. The stored config is unchanged.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +19,9 @@ use crate::plugins::Plugins;
 pub(super) struct Adapted {
     pub(super) properties: Properties,
     pub(super) remarks: Vec<Remark>,
-    /// The key that the user wrote, for each key that has got its value.
+    /// Maps each renamed key to the old name that the user wrote.
     pub(super) old_names: BTreeMap<String, String>,
-    /// For a key that shows the config's age, the `KEY=VALUE` of the defaults that it brings along.
+    /// For each legacy key, the old defaults that it implies, as `KEY=VALUE`.
     defaults: BTreeMap<String, Vec<String>>,
 }
 
@@ -68,7 +68,7 @@ impl Adapted {
         }
     }
 
-    /// Returns the end of an advice after which the old defaults would no longer apply.
+    /// Returns a hint suffix that lists the old defaults to set when `key` is replaced.
     fn also_set(&self, key: &str) -> String {
         self.defaults.get(key).map(|settings| format!(", and set {}", settings.join(" and "))).unwrap_or_default()
     }
@@ -101,7 +101,7 @@ impl Adapted {
         let Some(given) = self.properties.remove(old) else { return };
         let is_overruled = self.properties.contains_key(new) && !successor.is_weaker;
         if is_overruled && let Some(settings) = self.defaults.get(old) {
-            // The new key has got the values of both.
+            // The values of the old and the new key were merged.
             let message = format!("{old} is an old name. Replace it with {}.", settings.join(" and "));
             return self.remarks.push(Remark::new(Weight::Warning, old, message));
         }
@@ -140,7 +140,7 @@ impl Adapted {
                 return self.remarks.push(Remark::new(Weight::Warning, key, message));
             }
             Fate::Renamed(_) | Fate::OldValue(_) | Fate::Nearest(..) | Fate::Url => return,
-            // A plugin that learns to obey a key needs no change of the rules.
+            // If the plugin gains support for a key, the rules need no update.
             _ if setting.is_accepted_by(definition) => return,
             _ if entry.is_prefix && setting.defined_in(definition).is_some() => return,
             Fate::Lacking(_) if definition.has(setting.name) => return,
@@ -159,7 +159,7 @@ impl Adapted {
         };
         self.properties.remove(&setting.key);
         if self.old_names.remove(&setting.key).is_some() {
-            // A new name would not help.
+            // Drop any earlier hint to rename the key, which would not help.
             self.remarks.retain(|earlier| earlier.problem.key != *key);
         }
         self.remarks.extend(remark);
@@ -193,8 +193,7 @@ impl Setting<'_> {
         ConfigDef::new(std::slice::from_ref(key)).problems(&[(self.name.to_owned(), self.value.to_owned())].into()).is_empty()
     }
 
-    /// Returns a remark on a parameter of a JDBC driver, unless the plugin or the search for
-    /// unknown keys is to judge it.
+    /// Diagnoses a JDBC driver parameter, unless the plugin or the unknown-key check handles it.
     fn remark_as_parameter(&self, entry: &Entry, definition: &ConfigDef) -> Option<Remark> {
         let parameter = entry.rest_of(self.name).filter(|_| !self.value.trim().is_empty())?;
         let has_driver = matches!(entry.fate, Fate::OfDriver);
@@ -212,9 +211,9 @@ impl Setting<'_> {
         })
     }
 
-    /// Returns a remark unless the client to which the entry leads has the property.
+    /// Diagnoses a pass-through property that the Kafka client does not support.
     fn remark_as_property(&self, entry: &Entry) -> Option<Remark> {
-        // The validation refuses these.
+        // The validation rejects these.
         let property = entry.rest_of(self.name).filter(|property| !is_only_for_workers(property))?;
         let is_of_connection = |property: &str| property == "bootstrap.servers" || is_of_security(property);
         let (kind, reason) = match entry.fate {

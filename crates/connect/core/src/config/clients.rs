@@ -15,7 +15,6 @@ use crate::storage::LogClients;
 const KINDS: [ClientKind; 3] = [ClientKind::Producer, ClientKind::Consumer, ClientKind::Admin];
 const FOREVER_MS: &str = "2147483647";
 
-/// Returns the config of a client that has these properties.
 pub fn client_config(kind: ClientKind, properties: &Properties) -> Result<ClientConfig> {
     build(kind, properties).map_err(ConnectError::config)
 }
@@ -70,7 +69,7 @@ impl Clients<'_> {
         self.config_with(kind, &self.properties(kind, client_id)?)
     }
 
-    /// Returns the config for properties that the caller has added to.
+    /// Builds a client config from properties that the caller has extended.
     pub fn config_with(&self, kind: ClientKind, properties: &Properties) -> Result<ClientConfig> {
         let mut config = client_config(kind, properties)?;
         if kind == ClientKind::Producer && !config.boolean("enable.idempotence") {
@@ -101,7 +100,6 @@ impl Clients<'_> {
         })
     }
 
-    /// Returns the group of a sink's consumers.
     pub fn group(&self) -> String {
         self.merged(ClientKind::Consumer, "", self.overrides(ClientKind::Consumer)).remove("group.id").unwrap_or_default()
     }
@@ -114,7 +112,7 @@ impl Clients<'_> {
     fn merged(&self, kind: ClientKind, client_id: &str, overrides: Properties) -> Properties {
         let values = self.worker.values();
         let mut given = values.with_prefix(&format!("{}.", role(kind)));
-        // This one is the REST server's.
+        // `admin.listeners` configures the REST server, not the admin client.
         given.retain(|key, _| !key.starts_with("listeners"));
         given.extend(overrides);
         let mut properties = self.worker.client_properties(kind);

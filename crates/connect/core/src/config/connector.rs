@@ -17,7 +17,7 @@ use super::unknown_keys::{Owner, is_leftover};
 use super::worker::WorkerConfig;
 use crate::plugins::{PluginType, Plugins};
 
-/// An instance of a plugin, and its class for messages.
+/// A plugin instance, with its class name for messages.
 pub struct Stage<T: ?Sized> {
     pub class: &'static str,
     pub plugin: Box<T>,
@@ -136,8 +136,8 @@ impl ConnectorConfig {
     }
 }
 
-/// Returns a line for each of the worker's settings that its converter does not obey. None stops
-/// the worker, because its connectors may name other converters.
+/// Returns a warning for each worker setting that its converter ignores. These are not fatal,
+/// because connectors may use other converters.
 pub(super) fn warnings_of_converter(plugins: &Plugins, part: &Part<'_>, properties: &Properties) -> Vec<String> {
     let Ok(plugin) = &part.plugin else { return Vec::new() };
     let Adapted { properties, mut remarks, .. } = Adapted::of_part(&part.prefix, plugin, properties);

@@ -10,7 +10,7 @@ use ottla_wire::common::topic_name;
 
 use crate::plugins::{PLUGIN_VERSION, PluginType};
 
-/// Where a form shows a key: the group, the place in the group, the width, and the label.
+/// A key's UI layout: group, order in the group, width and display name.
 #[derive(Clone, Copy)]
 pub(super) struct Place(pub(super) &'static str, pub(super) i32, pub(super) &'static str, pub(super) &'static str);
 

@@ -15,7 +15,6 @@ use super::connector_keys::{self, Place};
 use super::references::Redactor;
 use crate::plugins::PluginType;
 
-/// One key of a config.
 #[derive(Default)]
 pub(super) struct Info {
     /// `None` for a key that has no definition.
@@ -63,11 +62,10 @@ impl Info {
     }
 }
 
-/// The result of a validation.
 pub struct ConfigInfos {
     class: String,
     pub(super) infos: IndexMap<String, Info>,
-    /// The key that the user wrote, for each key that has got its value.
+    /// Maps each renamed key to the old name that the user wrote.
     pub(super) old_names: BTreeMap<String, String>,
 }
 
@@ -104,7 +102,7 @@ impl ConfigInfos {
         self.infos.get(key).is_some_and(|info| !info.errors.is_empty())
     }
 
-    /// Adds the values as they may be shown, and takes secrets out of the errors.
+    /// Adds the masked values, and redacts secrets in the errors.
     pub(super) fn finish(&mut self, shown: &Properties, redactor: &Redactor) {
         // Programs compare the list with Kafka's, so it has our own keys only if they are set.
         self.infos.retain(|name, info| !name.starts_with("errors.restart.") || shown.contains_key(name) || !info.errors.is_empty());
@@ -126,7 +124,7 @@ impl ConfigInfos {
         self.infos.values().flat_map(|info| &info.warnings).map(String::as_str).collect()
     }
 
-    /// Leaves the result as Java has it.
+    /// Removes the warnings, which Java's response does not have.
     pub fn drop_warnings(&mut self) {
         self.infos.values_mut().for_each(|info| info.warnings.clear());
     }
@@ -153,7 +151,6 @@ impl ConfigInfos {
     }
 }
 
-/// Returns the definitions of all keys of a plugin.
 pub fn describe(plugin: &PluginFacts) -> Value {
     ConfigInfos::new(plugin.class, plugin).infos.iter().map(|(name, info)| info.definition(name)).collect()
 }

@@ -1,12 +1,12 @@
-//! The Java classes that well-known images and operators put into every worker, and without which
-//! the same records flow. Any other class is refused where its key is read.
+//! Handles Java classes that well-known images and operators add to every worker and that do not
+//! affect records. Any other class is rejected where its key is read.
 
 use ottla_connect_api::{ConfigProblem, Properties};
 
-/// The endings of the keys that list classes.
+/// The suffixes of the keys that list classes.
 const LISTS: [&str; 2] = ["interceptor.classes", "rest.extension.classes"];
 
-/// The beginnings of the interceptors and REST extensions that only report.
+/// Class name prefixes of monitoring-only interceptors and REST extensions.
 const REPORTING: [&str; 9] = [
     "io.confluent.monitoring.clients.interceptor.",
     "io.confluent.connect.replicator.monitoring.",
@@ -19,15 +19,15 @@ const REPORTING: [&str; 9] = [
     "io.strimzi.kafka.metrics.",
 ];
 
-/// Config providers, each with Kafka's class that does the same.
+/// Third-party config providers, each with its Kafka equivalent.
 const TWINS: [(&str, &str); 1] =
     [("io.strimzi.kafka.EnvVarConfigProvider", "org.apache.kafka.common.config.provider.EnvVarConfigProvider")];
 
-/// The beginnings of the config providers that a worker often has although no connector uses them.
+/// Class name prefixes of unsupported config providers that are often configured but unused.
 const LACKING_PROVIDERS: [&str; 3] =
     ["io.strimzi.kafka.Kubernetes", "io.confluent.kafka.security.config.provider.", "io.confluent.connect.secretregistry."];
 
-/// Removes the classes that only report, and returns a warning for each.
+/// Removes the monitoring-only classes, and returns a warning for each.
 pub fn drop_reporting_classes(properties: &mut Properties) -> Vec<ConfigProblem> {
     let mut warnings = Vec::new();
     properties.retain(|key, value| {
@@ -45,8 +45,8 @@ pub fn drop_reporting_classes(properties: &mut Properties) -> Vec<ConfigProblem>
     warnings
 }
 
-/// Replaces the config providers that have a twin, and takes those that are lacking out of the list.
-/// Returns the names of the latter, so that a reference to one can fail.
+/// Replaces config providers with their Kafka equivalents, and removes unsupported ones. Returns
+/// the removed names, so that references to them can fail.
 pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
     const LIST: &str = "config.providers";
     let names: Vec<String> = super::layout::items(properties, LIST).map(str::to_owned).collect();

@@ -11,12 +11,12 @@ use super::secrets::{hide_secrets, restore_hidden};
 use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
-/// It bounds the search in messages.
+/// Limits the number of secret lines that messages are searched for.
 const MAX_LINES: usize = 512;
 
 pub struct JavaSecrets<'a> {
     pub plugins: &'a Plugins,
-    /// The keys that Java's plugins declare as passwords. While they are unknown, nearly all count.
+    /// The keys that Java's plugins declare as passwords. If unknown, nearly all values are masked.
     pub passwords: Option<BTreeSet<String>>,
 }
 
@@ -37,7 +37,7 @@ impl JavaSecrets<'_> {
         restore_hidden(config, stored, &self.hide(stored));
     }
 
-    /// Returns what takes the secrets of a config out of Java's messages.
+    /// Returns a redactor that removes the config's secrets from Java's messages.
     pub async fn redactor(&self, worker: &WorkerConfig, config: &Properties) -> Result<Redactor> {
         let resolved = Resolved::new(worker, config).await?;
         let shown = self.hide(&resolved.properties);

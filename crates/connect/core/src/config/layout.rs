@@ -11,7 +11,7 @@ pub(super) const CONVERTERS: [(&str, PluginType); 3] = [
     ("header.converter", PluginType::HeaderConverter),
 ];
 
-/// The most transforms, and the most predicates, of one connector.
+/// The maximum number of transforms, and of predicates, per connector.
 pub(super) const MAX_ALIASES: usize = 1000;
 
 /// A converter, transform or predicate that a config names.
@@ -46,13 +46,11 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Returns the keys that begin with a prefix, without it.
 pub(super) fn settings_below(config: &Properties, prefix: &str) -> Properties {
     let own = config.range(prefix.to_owned()..).map_while(|(key, value)| Some((key.strip_prefix(prefix)?, value)));
     own.map(|(key, value)| (key.to_owned(), value.clone())).collect()
 }
 
-/// Returns the items of a list, or none if the key is absent.
 pub(super) fn items<'a>(config: &'a Properties, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     config.get(key).map_or("", String::as_str).split(',').map(str::trim).filter(|item| !item.is_empty())
 }

@@ -1,4 +1,4 @@
-//! Finds what a connector's config needs that this program lacks, without asking any other system.
+//! Checks offline whether a connector config can run natively, and what it would need Java for.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use super::validation::without_asking;
 use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
-/// Parts of the names that people give to providers of secrets which only jars have.
+/// Fragments of typical names of secret providers that exist only as jars.
 const FOREIGN_PROVIDERS: [&str; 9] = ["vault", "secretsmanager", "secretmanager", "ssm", "aws", "azure", "gcp", "securepass", "configmap"];
 
 pub fn asks_for_java(config: &Properties) -> bool {
@@ -37,7 +37,7 @@ pub fn lacking_plugins(plugins: &Plugins, config: &Properties) -> Vec<(String, S
     all.map(|(prefix, class)| (prefix, class.trim().to_owned())).filter(|(_, class)| !class.is_empty() && !class.contains("${")).collect()
 }
 
-/// Returns whether this program refuses another class in a config, such as a partitioner.
+/// Returns whether this program rejects another class in a config, such as a partitioner.
 pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> bool {
     let is_class = |text: &str| {
         let is_name = text.contains(char::is_uppercase) && text.chars().all(|it| it.is_alphanumeric() || "._$".contains(it));
@@ -50,11 +50,11 @@ pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Prop
     !keys.is_empty() && offline(worker, plugins, &as_written(config)).is_ok_and(|infos| keys.iter().any(|key| infos.has_error(key)))
 }
 
-/// Returns all that the worker and the connector itself find wrong without asking another system.
+/// Runs the worker's and the connector's validation without contacting an external system.
 fn offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<ConfigInfos> {
     let (mut infos, plugin) = (without_asking(worker, plugins, resolved)?, connector(plugins, &resolved.properties)?);
     let (definition, mut adapted) = ((plugin.config_def)(), Adapted::new(plugins, plugin, &resolved.properties).properties);
-    // A reference in the place of a number must not keep the other keys from being checked.
+    // A reference instead of a number must not keep the other keys from being checked.
     let invalid: BTreeSet<String> = definition.problems(&adapted).into_iter().map(|problem| problem.key).collect_set();
     adapted.retain(|key, value| !(invalid.contains(key) && has_reference(value)));
     let problems = match (&plugin.factory, definition.parse(&adapted)) {
@@ -66,7 +66,7 @@ fn offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Res
     Ok(infos)
 }
 
-/// Returns the old name that a config has, for each key that this program reads under one.
+/// Maps each renamed key to the old name that the config uses.
 pub fn old_names(plugins: &Plugins, config: &Properties) -> BTreeMap<String, String> {
     if let Ok(plugin) = connector(plugins, config) {
         let mut names = Adapted::new(plugins, plugin, config).old_names;
@@ -97,7 +97,7 @@ fn providers_of(value: &str) -> impl Iterator<Item = &str> {
     value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0.split_once(':')?.0))
 }
 
-/// Keeps the references, so that nothing on this machine is read for them.
+/// Leaves `${…}` references unresolved, so that no local secret is read.
 fn as_written(config: &Properties) -> Resolved {
     Resolved { properties: config.clone(), redactor: Redactor::default(), problems: Vec::new() }
 }
@@ -109,7 +109,7 @@ impl Resolved {
     }
 }
 
-/// Says how a config that another cluster has stored would fare here.
+/// Checks whether a config stored by another cluster would run here.
 pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Fit {
     let mut lacking: Vec<String> = lacking_plugins(plugins, config).into_iter().map(|(_, class)| class).collect();
     lacking.shared_sort();
@@ -118,7 +118,7 @@ pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Fit
         let note = |(new, old)| format!("{old} is an old name, which newer jars ignore; they read {new}.");
         return Fit { lacking, errors: old_names(plugins, config).into_iter().map(note).collect(), ..Fit::default() };
     }
-    // Another worker of ours shows no passwords, and any text does for one here.
+    // ottla workers mask passwords, and any placeholder will do for this check.
     let config: Properties = config.iter().map(|(key, value)| (key.clone(), value.replace(HIDDEN, "hidden"))).collect();
     let resolved = as_written(&config).hiding_passwords(plugins);
     let mut fit = findings(worker, plugins, &resolved).unwrap_or_else(|error| Fit { errors: vec![error.to_string()], ..Fit::default() });
@@ -137,7 +137,6 @@ pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Fit
     fit
 }
 
-/// Returns the errors and the warnings of the validation.
 fn findings(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<Fit> {
     let (infos, config, mut fit) = (offline(worker, plugins, resolved)?.to_json(), &resolved.properties, Fit::default());
     for key in infos["configs"].as_array().into_iter().flatten() {
@@ -183,7 +182,7 @@ mod tests {
     use super::*;
     use crate::config::Mode;
 
-    /// It refuses every `driver`.
+    /// A test connector that rejects any `driver` setting.
     struct Picky;
 
     #[async_trait]

@@ -1,5 +1,5 @@
-//! Resolves `${provider:path:key}` in a connector's config, and takes what was resolved, and
-//! the passwords that stand in the config itself, out of messages.
+//! Resolves `${provider:path:key}` in a connector's config, and redacts the resolved values and
+//! literal passwords in messages.
 //!
 //! Source: `WorkerConfigTransformer`.
 //!
@@ -22,11 +22,11 @@ use crate::plugins::Plugins;
 const USUAL_PROVIDERS: [&str; 7] = ["env", "file", "dir", "directory", "secrets", "vault", "secretsmanager"];
 /// A shorter secret counts only as a whole word, because it may be a part of any word.
 pub(super) const DISTINCT_LENGTH: usize = 8;
-/// No real config has more. They bound the search for passwords in messages.
+/// Limits the cost of redacting messages. No real config has more secrets.
 const MAX_SECRETS: usize = 64;
 const MAX_USERS: usize = 4;
 
-/// Secrets, each with what a message shows in its place.
+/// Replaces secrets in messages. Holds (secret, replacement) pairs.
 #[derive(Clone, Default)]
 pub struct Redactor(Vec<(String, String)>);
 
@@ -71,7 +71,6 @@ impl Redactor {
     }
 }
 
-/// A config whose references have been replaced.
 pub struct Resolved {
     pub properties: Properties,
     pub redactor: Redactor,
@@ -95,7 +94,7 @@ impl Resolved {
         self.hiding_all_but(&shown)
     }
 
-    /// `shown` is the config without its secrets.
+    /// Redacts the secrets that are masked in `shown`.
     pub(super) fn hiding_all_but(mut self, shown: &Properties) -> Resolved {
         let is_user = |key: &str| key.ends_with("user") || key.ends_with("username");
         let users: Vec<_> = self.properties.iter().filter(|(key, _)| is_user(key)).map(|(_, user)| user.trim()).take(MAX_USERS).collect();

@@ -1,11 +1,11 @@
-//! What the worker has to say about a key that does not do what it seems to.
+//! Diagnostics for config keys that are misspelled, ignored or unsupported.
 
 use ottla_connect_api::ConfigProblem;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Weight {
     Warning,
-    /// A stored config gets a warning instead, because a Java worker may have run it for years.
+    /// An error in a new config, but a warning in a stored one, which Java may have run for years.
     RefusesNew,
     RefusesAll,
 }
@@ -21,13 +21,13 @@ impl Remark {
         Remark { weight, problem: ConfigProblem::new(key, message) }
     }
 
-    /// The reason has to show that nothing changes without the key.
+    /// Warns that a key has no effect. `reason` must show that removing it changes nothing.
     pub(super) fn idle(key: &str, reason: &str) -> Remark {
         Remark::new(Weight::Warning, key, format!("{key} has no effect, because {reason}. Remove it."))
     }
 
     pub(super) fn near_miss(key: &str, meant: &str) -> Remark {
-        // A blank at an end would not show.
+        // Quotes make leading or trailing whitespace visible.
         let shown = if key == key.trim() { key.to_owned() } else { format!("'{key}'") };
         Remark::new(Weight::RefusesNew, key, format!("Unknown configuration {shown}. Did you mean {meant}?"))
     }

@@ -11,7 +11,7 @@ use super::layout::parts;
 use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
-/// Returns a connector's or a task's config as a response has it.
+/// Returns a connector or task config as shown in REST responses.
 pub fn shown_config(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Properties {
     if worker.hides_passwords() { hide_secrets(plugins, config) } else { config.clone() }
 }
@@ -32,7 +32,7 @@ pub(super) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties
     config.iter().map(|(key, value)| (key.clone(), shown(key, value))).collect()
 }
 
-/// Returns the secrets that stand in a config: its passwords, and those in its URLs.
+/// Returns a config's literal secrets: its passwords, including those in URLs.
 pub(super) fn secrets_in<'a>(config: &'a Properties, shown: &Properties) -> Vec<&'a str> {
     let of_value = |(value, shown): (&'a String, &String)| match shown.as_str() {
         HIDDEN => vec![value.trim()],
@@ -42,7 +42,7 @@ pub(super) fn secrets_in<'a>(config: &'a Properties, shown: &Properties) -> Vec<
 }
 
 /// Puts back the secrets of `stored` that `config` has in their hidden form, so that a user can read
-/// a config, edit it and send it back. Validation refuses a value that is still hidden.
+/// a config, edit it and send it back. Validation rejects a value that is still hidden.
 ///
 /// After a change of where or how the connector connects it puts back none. A typo, or a user who must
 /// not know a password, would otherwise send it to another server.
@@ -50,7 +50,7 @@ pub fn restore_secrets(plugins: &Plugins, config: &mut Properties, stored: &Prop
     restore_hidden(config, stored, &hide_secrets(plugins, stored));
 }
 
-/// `hidden` is how `stored` is shown.
+/// Restores masked values. `hidden` is the masked form of `stored`.
 pub(super) fn restore_hidden(config: &mut Properties, stored: &Properties, hidden: &Properties) {
     let is_changed = |key: &String| config.get(key) != hidden.get(key) && config.get(key) != stored.get(key);
     if config.iter().chain(stored).any(|(key, value)| says_where(key, value) && is_changed(key)) {

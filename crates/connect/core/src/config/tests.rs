@@ -339,7 +339,7 @@ const POSTGRES: &str = "io.debezium.connector.postgresql.PostgresConnector";
 const MYSQL: &str = "io.debezium.connector.mysql.MySqlConnector";
 const JDBC: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
 
-/// Returns stand-ins for the connectors of databases, to which the rules of their originals apply.
+/// Returns stub database connectors, to which the Java plugins' key rules apply.
 fn of_databases() -> Plugins {
     let keys = || {
         let names = ["topic.prefix", "database.sslmode", "plugin.name", "snapshot.mode", "connection.url", "connection.attempts"];

@@ -1,4 +1,4 @@
-//! Decides what becomes of a key that neither a plugin nor its original is known to have.
+//! Diagnoses config keys that neither the native plugin nor the Java original is known to have.
 
 use ottla_client::ClientKind;
 use ottla_client::internal::properties;
@@ -12,15 +12,14 @@ use super::worker::is_of_security;
 use super::worker_keys::{COMMON, DISTRIBUTED, STANDALONE};
 use crate::plugins::{PluginType, Plugins};
 
-/// The beginnings of keys that people copy into any connector: a converter's settings without its
-/// prefix, the licence of another connector, and notes.
+/// Prefixes of keys often pasted into any connector: bare converter settings, licenses, notes.
 const STRAYS: [&str; 6] = ["schemas.enable", "schema.registry.", "internal.", "confluent.", "plugin.path", "_"];
-/// The beginnings of the keys that stand for comments, which JSON lacks.
+/// Prefixes of keys used as comments, which JSON lacks.
 const COMMENTS: [&str; 5] = ["comment", "_comment", "__comment", "#", "//"];
 /// Settings that people keep beside a converter that has no use for them.
 const LEFTOVERS: [&str; 5] = ["schemas.enable", "converter.type", "schema.registry.", "basic.auth.", "plugin.version"];
 
-/// A plugin in a config.
+/// The plugin that a config key belongs to.
 pub(super) struct Owner<'a> {
     pub(super) config: &'a Properties,
     /// Empty for the connector.
@@ -30,7 +29,7 @@ pub(super) struct Owner<'a> {
 }
 
 impl Owner<'_> {
-    /// `name` is the key without the prefix.
+    /// Diagnoses an unknown key. `name` excludes the prefix.
     pub(super) fn remark_on(&self, name: &str) -> Remark {
         let key = format!("{}{name}", self.prefix);
         if let Some(meant) = self.meant_by(name) {
@@ -50,7 +49,7 @@ impl Owner<'_> {
         }
     }
 
-    /// Returns the key that was probably meant. One that the config has as well was not.
+    /// Returns the key that was probably intended, excluding keys that are already set.
     fn meant_by(&self, name: &str) -> Option<&'static str> {
         let by_old_name = || {
             entries_of(self.class, false).into_iter().find_map(|entry| match entry.fate {
@@ -65,7 +64,7 @@ impl Owner<'_> {
     }
 }
 
-/// Returns the override for a key that has a client's prefix as the worker's keys do.
+/// Maps a worker-style key such as `producer.X` to its connector form, `producer.override.X`.
 fn as_override(name: &str) -> Option<String> {
     let (role, property) = name.split_once('.')?;
     let kind = match role {

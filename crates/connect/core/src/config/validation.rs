@@ -1,9 +1,8 @@
-//! Checks a connector's config: each key by itself, the rules between keys, and last what the
-//! connector says.
+//! Validates a connector's config: single keys, then cross-key rules, then the connector's checks.
 //!
 //! Source: `AbstractHerder.validateConnectorConfig`, `DistributedHerder`, `SinkConnectorConfig`.
 //!
-//! Differs: a key that has no effect gets a warning, and a near miss of a key refuses a new config.
+//! Differs: a key without effect gets a warning, and a likely typo rejects a new config.
 
 use std::time::Duration;
 
@@ -29,17 +28,17 @@ use super::unknown_keys::{Owner, is_comment, is_leftover, remark_on_runtime};
 use super::worker::{Mode, WorkerConfig};
 use crate::plugins::{PLUGIN_VERSION, PluginType, Plugins, guarded};
 
-/// How long a connector may ask the other system. A REST request may take 90 seconds.
+/// Must stay below the REST request timeout of 90 seconds.
 const CONNECTOR_LIMIT: Duration = Duration::from_secs(60);
-/// The most keys of a config. It bounds the search for similar names.
+/// The maximum number of keys in a config. Bounds the search for similar names.
 const MAX_KEYS: usize = 10_000;
 
 const TYPE: ConfigKey = ConfigKey::new("type", ConfigType::Class, "The class of the plugin.").required();
 
-/// Checks a config, and lets the connector ask the other system. Fails only if `connector.class`
-/// names no connector, or the config is too large.
+/// Validates a config, letting the connector contact the external system. Fails only if
+/// `connector.class` is unknown or the config is too large.
 pub async fn validate(worker: &WorkerConfig, plugins: &Plugins, raw: &Properties) -> Result<ConfigInfos> {
-    // A config may be large, and may name a file that never answers.
+    // A config may be large, or refer to a file whose read blocks.
     polled_aside(validate_here(worker, plugins, raw)).await
 }
 
@@ -62,8 +61,7 @@ async fn validate_here(worker: &WorkerConfig, plugins: &Plugins, raw: &Propertie
     Ok(infos)
 }
 
-/// Checks a stored config without asking the other system, and returns its warnings. Another worker
-/// may have accepted it.
+/// Validates a stored config, which another worker may have accepted, offline. Returns warnings.
 pub fn check(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<Vec<String>> {
     let (infos, _) = Validation::run(worker, plugins, resolved, Age::Stored)?;
     match infos.errors().join(" ") {
@@ -72,7 +70,6 @@ pub fn check(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> R
     }
 }
 
-/// Returns all that is wrong with a stored config, without asking the other system.
 pub(super) fn without_asking(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<ConfigInfos> {
     Ok(Validation::run(worker, plugins, resolved, Age::Stored)?.0)
 }
@@ -105,7 +102,7 @@ impl<'a> Validation<'a> {
     fn run(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved, age: Age) -> Result<(ConfigInfos, Properties)> {
         let given = &resolved.properties;
         if given.len() > MAX_KEYS {
-            return Err(ConnectError::config(format!("Connector config has {} keys, and may have {MAX_KEYS}", given.len())));
+            return Err(ConnectError::config(format!("Connector config has {} keys; the maximum is {MAX_KEYS}", given.len())));
         }
         let plugin = connector(plugins, given)?;
         let Adapted { properties, remarks, old_names, .. } = Adapted::new(plugins, plugin, given);
@@ -172,7 +169,7 @@ impl<'a> Validation<'a> {
         for key in ["transforms", "predicates", "topic.creation.groups"] {
             let count = items(self.config, key).count();
             if count > MAX_ALIASES {
-                self.refuse(key, format!("{key} has {count} aliases, and may have {MAX_ALIASES}."));
+                self.refuse(key, format!("{key} has {count} aliases; the maximum is {MAX_ALIASES}."));
             } else if items(self.config, key).collect_set().len() < count {
                 self.refuse(key, format!("Invalid value {} for configuration {key}: Duplicate alias provided.", self.text(key)));
             }
@@ -345,7 +342,7 @@ impl<'a> Validation<'a> {
             if self.worker.mode() == Mode::Standalone {
                 self.remark(Remark::idle(topic, "a standalone worker keeps offsets in a file"));
             } else if ["config.storage.topic", "status.storage.topic"].into_iter().any(is_taken) {
-                self.refuse(topic, format!("{topic} names a topic in which the workers keep other things."));
+                self.refuse(topic, format!("{topic} is already used as another internal topic."));
             }
         }
         let (Factory::Source(make), Ok(config)) = (&plugin.factory, (plugin.config_def)().parse(self.config)) else { return };

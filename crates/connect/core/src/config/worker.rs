@@ -30,7 +30,7 @@ pub struct WorkerConfig {
 }
 
 impl WorkerConfig {
-    /// Resolves references and checks the keys. `is_rest_key` says which other keys have an effect.
+    /// Resolves references and checks the keys. `is_rest_key` identifies the REST server's keys.
     /// `like_kafka` is `KAFKA_CLI_COMPAT=4.3`.
     pub fn new(mode: Mode, mut properties: Properties, is_rest_key: &dyn Fn(&str) -> bool, like_kafka: bool) -> Result<WorkerConfig> {
         let mut definition = PREFIXES.into_iter().fold(ConfigDef::new(COMMON), ConfigDef::with_prefix);
@@ -53,7 +53,7 @@ impl WorkerConfig {
             // It would count as a config of the topic of offsets.
             properties.remove(OFFSET_FILE);
         }
-        // In a command and in the name of a subject, `${…}` is for another reader.
+        // In commands and subject names, `${…}` is not a config provider reference.
         resolve_strictly(&mut properties, |key| !key.ends_with(".command") && !key.contains(".subject.")).map_err(ConnectError::config)?;
         for (key, default) in KAFKAS_DEFAULTS.into_iter().filter(|_| like_kafka) {
             properties.entry(key.to_owned()).or_insert_with(|| default.to_owned());
@@ -90,7 +90,7 @@ impl WorkerConfig {
         self.mode
     }
 
-    /// Returns a text that is the same after a restart, and differs for a worker with other connectors.
+    /// Returns an id that survives restarts, and differs for a worker with other connectors.
     pub fn identity(&self) -> String {
         let place = match self.mode {
             Mode::Standalone => std::path::absolute(self.values.string(OFFSET_FILE)).unwrap_or_default().display().to_string(),
@@ -159,9 +159,9 @@ impl WorkerConfig {
     }
 }
 
-/// Returns whether a client's key is about TLS or the login.
+/// Returns whether a client property configures TLS or authentication.
 pub fn is_of_security(key: &str) -> bool {
-    // An address mapping decides where a login is sent.
+    // An address mapping determines where credentials are sent.
     key.starts_with(ottla_client::internal::CONNECT_TO)
         || key == "security.protocol"
         || key.starts_with("sasl.")

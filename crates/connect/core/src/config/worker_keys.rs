@@ -1,4 +1,4 @@
-//! The keys of a worker's properties. Those of its clients and of its REST server stand elsewhere.
+//! The worker's config keys, excluding those of its Kafka clients and REST server.
 //!
 //! Source: `WorkerConfig`, `StandaloneConfig`, `DistributedConfig`.
 
@@ -48,7 +48,7 @@ pub(super) const COMMON: &[ConfigKey] = &[
     ConfigKey::new("state.dir", String, "Where the worker notes a connector that ends it. The default is a temporary folder."),
 ];
 
-/// The keys whose defaults are other ones with `KAFKA_CLI_COMPAT=4.3`.
+/// The defaults that differ with `KAFKA_CLI_COMPAT=4.3`.
 pub(super) const KAFKAS_DEFAULTS: [(&str, &str); 2] = [("offset.flush.interval.ms", "60000"), ("errors.restart.enable", "false")];
 
 pub(super) const STANDALONE: &[ConfigKey] =
@@ -91,7 +91,7 @@ pub(super) const DISTRIBUTED: &[ConfigKey] = &[
     ConfigKey::new("inter.worker.verification.algorithms", List, "The algorithms of accepted signatures.").default("HmacSHA256"),
 ];
 
-/// The beginnings of keys that real files have and that mean nothing here, each with the reason.
+/// Prefixes of common worker properties that have no effect here, each with the reason.
 pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("plugin.", "Java plug-ins run only if java.kafka.libs names the folder of Apache Kafka's jars"),
     ("rest.port", "as in Kafka 3, the port belongs in listeners=http://HOST:PORT"),

@@ -28,13 +28,13 @@ pub struct RestartRequest {
     pub only_failed: bool,
 }
 
-/// A record. It has no `Debug`, because it may hold secrets.
+/// Has no `Debug`, because it may hold secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub enum ConfigRecord {
     /// `None` deletes the connector.
     Connector(String, Option<Properties>),
     TargetState(String, Option<TargetState>),
-    /// It counts only when a commit follows.
+    /// A task config. It takes effect only when a commit record follows.
     Task(String, u32, Properties),
     /// The number of tasks whose configs precede it.
     Commit(String, u32),
@@ -79,7 +79,7 @@ impl ConfigRecord {
         (key.into_bytes(), value.map(|value| value.to_string().into_bytes()))
     }
 
-    /// Returns `None` for what no worker writes. A tombstone's value is null.
+    /// Returns `None` for an unrecognized record. A tombstone's value is null.
     pub fn decode(key: &str, value: &Value) -> Option<ConfigRecord> {
         let named = |prefix: &str| key.strip_prefix(prefix).map(str::to_owned);
         let count = |field: &str| u32::try_from(value[field].as_u64()?).ok();

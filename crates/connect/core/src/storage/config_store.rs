@@ -21,18 +21,17 @@ use super::failure::failure;
 use super::log::{KeyValue, LogClients, TopicLog, config_with, send_all, start_producer};
 use super::topic::InternalTopic;
 
-/// The transaction of a leader that was killed keeps a starting worker from the end of the topic,
-/// so it times out soon.
+/// A short timeout, because a killed leader's open transaction blocks workers reading to the end.
 const TRANSACTIONAL: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true"), ("transaction.timeout.ms", "10000")];
 
-/// What a worker has to act on once. Records from before its start cause none.
+/// An event that the worker handles once. Records written before its start raise none.
 pub enum Notice {
     Restart(RestartRequest),
     LogLevel {
         logger: String,
         level: String,
     },
-    /// The topic no longer continues what was read from it.
+    /// The config topic has lost records that this worker already read.
     LostRecords,
 }
 
@@ -136,7 +135,7 @@ impl ConfigStore {
         self.reader.state.subscribe()
     }
 
-    /// Returns a state that has all that was written before this call. Callers limit its time.
+    /// Reads to the end of the topic and returns the state. The caller must apply a timeout.
     pub async fn refresh(&self) -> Result<Arc<ConfigState>> {
         if let Some(topic) = &self.topic {
             topic.log.read_to_end().await?;
@@ -144,7 +143,7 @@ impl ConfigStore {
         Ok(self.snapshot())
     }
 
-    /// Writes what any worker may write, and reads it back.
+    /// Writes records that do not require leadership, and reads them back.
     pub async fn write(&self, records: Vec<ConfigRecord>) -> Result<()> {
         match &self.topic {
             Some(topic) => topic.log.write(&encode(&records)).await?,
@@ -156,13 +155,13 @@ impl ConfigStore {
         self.refresh().await.map(drop)
     }
 
-    /// Waits until no other writer of this worker checks or changes the configs.
+    /// Acquires this worker's config write lock.
     pub async fn writer(self: &Arc<ConfigStore>) -> Writer {
         Writer { store: Arc::clone(self), claim: Arc::clone(&self.claim).lock_owned().await }
     }
 }
 
-/// The leader's right to check the state, and then to change it.
+/// The leader's write lock, held while it checks and then changes the state.
 pub struct Writer {
     store: Arc<ConfigStore>,
     claim: OwnedMutexGuard<Claim>,

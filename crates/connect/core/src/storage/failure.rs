@@ -1,4 +1,4 @@
-//! Turns a client's error into one that tells a worker whether to try again.
+//! Converts Kafka client errors to retriable or fatal Connect errors.
 
 use std::fmt::Display;
 

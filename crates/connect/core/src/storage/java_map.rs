@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-/// Keys and values as they are stored.
 pub type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The stream's magic, the class of the map, and its load factor.
@@ -30,7 +29,7 @@ pub(super) fn encode(entries: &Entries) -> Vec<u8> {
     bytes
 }
 
-/// Returns `None` if the bytes are anything else, or are cut short.
+/// Returns `None` for any other format, or truncated input.
 pub(super) fn decode(bytes: &[u8]) -> Option<Entries> {
     let rest = bytes.strip_prefix(MAP)?.get(4..)?.strip_prefix(COUNTS)?.get(4..)?;
     let (count, mut rest) = rest.split_first_chunk()?;

@@ -1,4 +1,4 @@
-//! What a worker runs, and what has a status: a connector, or one of its tasks.
+//! A job is the unit that a worker runs: a connector, or one of its tasks.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The entries of connectors' ledgers and their snapshots, as the status topic keeps them.
+//! The status topic records for ledger entries and table snapshots.
 //!
 //! Differs: Java has neither, and skips their records with a warning.
 
@@ -14,7 +14,6 @@ pub struct EntryKey {
     pub task: Option<u32>,
 }
 
-/// Where and when a discrepancy has occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sighting {
     /// `None` for a condition that a check has found.
@@ -34,12 +33,12 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Returns the count that users see, in which a condition is one case.
+    /// Returns the displayed count, in which a condition found by a check counts once.
     pub fn cases(&self) -> u64 {
         self.count.max(1)
     }
 
-    /// Adds the cases of another entry. Finding a condition again changes only the texts.
+    /// Merges another entry into this one. A repeated condition updates only the messages.
     pub fn add(&mut self, other: Entry) {
         if other.first.timestamp < self.first.timestamp || (self.count == 0 && other.count > 0) {
             self.first = other.first;
@@ -98,14 +97,14 @@ impl SnapshotState {
     }
 }
 
-/// A table that is read again.
+/// The status of an ad hoc table snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     pub table: String,
     pub state: SnapshotState,
     pub rows: u64,
     pub error: Option<String>,
-    /// When it was last heard of, in milliseconds since the epoch.
+    /// The time of the last update, in milliseconds since the epoch.
     pub timestamp: i64,
     /// Whether the task got it as a signal, so that the worker only shows it.
     pub is_signal: bool,

@@ -23,15 +23,14 @@ use tracing::warn;
 use super::failure::failure;
 use super::topic::InternalTopic;
 
-/// A poll does not return when it passes the marker of a transaction. So the reader looks at its
-/// positions this often while somebody waits for them.
+/// The poll timeout while a caller waits for progress. It is short because a poll does not return
+/// when it only passes a transaction marker.
 const WATCHED_POLL: Duration = Duration::from_millis(5);
 const IDLE_POLL: Duration = Duration::from_secs(60);
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
-/// The herder gives a read 30 seconds, which is also a client's default for one request. Only a
-/// request that has timed out makes the client ask who has replaced a frozen leader, so it must
-/// end first.
+/// Must be below the herder's 30-second read timeout, which equals the client's default. The client
+/// looks for a frozen leader's replacement only after a request times out.
 const ADMIN_REQUEST_TIMEOUT_MS: &str = "10000";
 
 const CONSUMER: &[(&str, &str)] = &[
@@ -40,7 +39,7 @@ const CONSUMER: &[(&str, &str)] = &[
     ("enable.auto.commit", "false"),
     ("isolation.level", "read_committed"),
 ];
-/// One request at a time keeps the order without idempotence, which old brokers want a right for.
+/// One in-flight request keeps order without idempotence, which needs an ACL on old brokers.
 const PRODUCER: &[(&str, &str)] =
     &[("acks", "all"), ("enable.idempotence", "false"), ("linger.ms", "0"), ("max.in.flight.requests.per.connection", "1")];
 
@@ -57,14 +56,14 @@ pub struct LogClients {
     pub producer: Option<Properties>,
 }
 
-/// Gets records in the order of each partition. It must be quick.
+/// A callback that receives records in partition order. It must not block.
 pub(crate) type Apply = Box<dyn FnMut(&[ConsumerRecord]) + Send>;
 
 #[derive(Default)]
 struct Progress {
     /// For each partition, the offset of the next record to apply.
     positions: Vec<i64>,
-    /// Why the last poll failed, if it is not for the brokers being away.
+    /// The last poll error, unless the brokers were merely unreachable.
     refusal: Option<ConnectError>,
 }
 
@@ -75,8 +74,7 @@ struct Shared {
     watched: Notify,
 }
 
-/// Dropping a log stops its reader and closes its connections. Errors have the kind `Retriable` if
-/// the brokers are away.
+/// Dropping it stops the reader and its clients. Unreachable brokers cause `Retriable` errors.
 pub struct TopicLog {
     name: String,
     /// Zero if the brokers are older than topic ids.
@@ -122,8 +120,7 @@ impl TopicLog {
         self.partitions.len()
     }
 
-    /// Addresses do not tell this, because a cluster has many. Nor do the ids of clusters, which
-    /// people copy from examples.
+    /// Compares topic ids. Addresses are ambiguous, and cluster ids get copied from examples.
     pub fn is_same_topic(&self, other: &TopicLog) -> bool {
         !self.id.is_zero() && self.id == other.id
     }
@@ -144,7 +141,7 @@ impl TopicLog {
 
     /// Writes keys and values in this order, and waits until the brokers have them all.
     pub async fn write(&self, records: &[KeyValue]) -> Result<()> {
-        let producer = self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} is only read here", self.name)))?;
+        let producer = self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} was opened read-only", self.name)))?;
         send_all(producer, &self.name, self.partitions.len(), records)
             .await
             .map_err(|error| failure(format_args!("cannot write to the topic {}", self.name), &error))
@@ -163,13 +160,13 @@ pub(super) fn config_with(kind: ClientKind, properties: &Properties, settings: &
     settings.iter().fold(builder, |builder, (key, value)| builder.flag(*key, *value)).build().map_err(ConnectError::config)
 }
 
-/// A topic that somebody has deleted must not return with the brokers' default of `cleanup.policy`.
+/// Disables auto-creation, so a deleted topic does not return with the default `cleanup.policy`.
 pub(super) async fn start_producer(config: &ClientConfig) -> Result<Producer, ClientError> {
     Producer::start(config, Cluster::connect(config, "connect").await?, AutoCreate::Never, SystemClock::shared())
 }
 
-/// Returns a record for a topic with so many partitions. It names its partition, because a user's
-/// `partitioner.*` would scatter the values of a key, and a reader could not tell the last one.
+/// Builds a record with an explicit partition. A user's `partitioner.*` could otherwise scatter the
+/// values of a key, and readers could not determine the latest.
 pub fn keyed<'a>(topic: &'a str, partitions: usize, (key, value): &'a KeyValue) -> ProducerRecord<'a> {
     let partition = Some(partition_for_key(key, partitions.max(1)));
     ProducerRecord { topic, partition, key: Some(key), value: value.as_deref(), ..Default::default() }

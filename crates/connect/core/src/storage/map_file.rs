@@ -2,7 +2,7 @@
 //!
 //! Invariant: the file always holds a whole map, and a write returns only when the disk has it.
 //!
-//! Differs: Java rewrites the file in place, takes a torn one for empty, and lets two workers with
+//! Differs: Java rewrites the file in place, treats a torn one as empty, and lets two workers with
 //! one file erase each other's offsets. Here each write reads the file again under a lock.
 
 use std::fs::{self, File};
@@ -16,9 +16,9 @@ use super::log::KeyValue;
 
 pub struct MapFile {
     path: PathBuf,
-    /// What a message says after the path.
+    /// Describes the file in error messages.
     role: &'static str,
-    /// What it says of a file with other contents.
+    /// The error message for a corrupt file.
     if_damaged: &'static str,
 }
 
@@ -28,7 +28,7 @@ impl MapFile {
         MapFile::new(path.into(), "which offset.storage.file.filename names", if_damaged)
     }
 
-    /// It lies beside the file of offsets, which Java's worker must still be able to read.
+    /// Ledgers get a separate file, so that Java's worker can still read the offsets file.
     pub fn of_ledgers(offsets: &str) -> MapFile {
         let if_damaged = "it is damaged; remove it to start with empty ledgers";
         MapFile::new(MapFile::of_offsets(offsets).path.with_added_extension("ledger"), "which keeps the ledgers", if_damaged)
@@ -80,7 +80,7 @@ fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
         };
     }
     let temporary = path.with_added_extension("new");
-    // A file of that name is left from a crash. If it stays, the next line says why.
+    // Remove a leftover from a crash. If that fails, creating the file reports the error.
     let _ = fs::remove_file(&temporary);
     let mut file = File::create_new(&temporary)?;
     if let Ok(metadata) = fs::metadata(path) {

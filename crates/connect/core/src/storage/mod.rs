@@ -1,5 +1,4 @@
-//! What workers keep in topics: configs, statuses and ledgers, and the log and the file on which
-//! the offsets are built too.
+//! The stores for configs, statuses and ledgers, and the topic log and file that also back offsets.
 
 mod config_record;
 mod config_state;

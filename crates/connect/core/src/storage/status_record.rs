@@ -10,7 +10,7 @@ use super::job::Job;
 use super::ledger_record::{Entry, EntryKey, Snapshot};
 use super::log::KeyValue;
 
-/// The last error or warning of a connector or task. It outlasts a recovery.
+/// The last error or warning of a connector or task. It outlives a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastError {
     pub message: String,
@@ -31,7 +31,7 @@ pub enum State {
 impl State {
     const ALL: [State; 6] = [State::Unassigned, State::Running, State::Paused, State::Failed, State::Restarting, State::Stopped];
 
-    /// Returns the word of REST and of the status topic.
+    /// Returns the name used in the REST API and the status topic.
     pub fn name(self) -> &'static str {
         match self {
             State::Unassigned => "UNASSIGNED",
@@ -71,7 +71,6 @@ pub enum StatusRecord {
         topic: String,
         discovery: Option<Discovery>,
     },
-    /// An entry in the ledger of a connector.
     Entry(String, EntryKey, Option<Entry>),
     /// A snapshot of a connector, with its id.
     Snapshot(String, String, Option<Snapshot>),
@@ -97,7 +96,7 @@ impl StatusRecord {
         (key.into_bytes(), value.map(|value| value.to_string().into_bytes()))
     }
 
-    /// Returns `None` for what no worker writes.
+    /// Returns `None` for an unrecognized record.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Option<StatusRecord> {
         let key = str::from_utf8(key).ok()?;
         let value: Option<Value> = value.map(serde_json::from_slice).transpose().ok()?;

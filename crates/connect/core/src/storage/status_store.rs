@@ -2,8 +2,7 @@
 //! snapshots. A cluster has all in the status topic. A standalone worker has the last two in a file,
 //! and the rest in memory.
 //!
-//! Invariant: `put` never waits. While the brokers are away, the store keeps the last value of
-//! each key.
+//! Invariant: `put` never waits. During a broker outage, the last value of each key is kept.
 //!
 //! Source: `KafkaStatusBackingStore`, `MemoryStatusBackingStore`.
 
@@ -38,7 +37,7 @@ pub struct Statuses {
     pub snapshots: BTreeMap<String, BTreeMap<String, Snapshot>>,
 }
 
-/// Sets or removes a value of a connector. One without any has no map.
+/// Sets or removes a per-connector value, and drops the connector's map once it is empty.
 fn set<K: Ord, V>(all: &mut BTreeMap<String, BTreeMap<K, V>>, connector: String, key: K, value: Option<V>) {
     match value {
         Some(value) => drop(all.entry(connector).or_default().insert(key, value)),
@@ -60,7 +59,7 @@ impl Statuses {
             }
             StatusRecord::Entry(connector, key, entry) => set(&mut self.ledgers, connector, key, entry),
             StatusRecord::Snapshot(connector, id, mut snapshot) => {
-                // A task may have written of its progress before it heard of the end.
+                // A task may report progress before it learns of the cancellation.
                 if let Some(snapshot) = snapshot.as_mut().filter(|_| self.is_cancelled(&connector, &id)) {
                     (snapshot.state, snapshot.error) = (SnapshotState::Cancelled, None);
                 }
@@ -80,7 +79,7 @@ impl Statuses {
         self.snapshots.get(connector).and_then(|all| all.get(id)).is_some_and(|snapshot| snapshot.state == SnapshotState::Cancelled)
     }
 
-    /// Returns the sums over a connector's tasks, with the entry that began last at the front.
+    /// Returns the ledger entries summed over a connector's tasks, newest first.
     pub fn ledger_of(&self, connector: &str) -> Vec<(EntryKey, Entry)> {
         let mut sums = BTreeMap::<EntryKey, Entry>::new();
         for (key, entry) in self.ledgers.get(connector).into_iter().flatten() {
@@ -159,8 +158,8 @@ impl StatusStore {
         self.unwritten.send_modify(|unwritten| drop(unwritten.insert(key, value)));
     }
 
-    /// Stores records of ledgers and snapshots for good. When it returns, `read` has them, and all
-    /// that other workers had stored before. Callers limit its time.
+    /// Durably stores ledger and snapshot records. Afterwards `read` includes them, and all earlier
+    /// writes of other workers. The caller must apply a timeout.
     pub async fn store(&self, records: &[StatusRecord]) -> Result<()> {
         let encoded: Vec<_> = records.iter().map(StatusRecord::encode).collect();
         if let Some(log) = &self.log {
@@ -178,12 +177,12 @@ impl StatusStore {
         topics.into_iter().for_each(|topic| self.put(StatusRecord::Topic { connector: connector.to_owned(), topic, discovery: None }));
     }
 
-    /// Waits until the brokers have all that was put. Callers limit its time.
+    /// Waits until the brokers acknowledge all pending writes. The caller must apply a timeout.
     pub async fn flush(&self) {
         let _ = self.unwritten.subscribe().wait_for(Unwritten::is_empty).await;
     }
 
-    /// Writes what is put, until it is dropped.
+    /// The background loop that writes pending records to the topic.
     pub async fn keep_writing(self: Arc<StatusStore>) {
         let Some(log) = &self.log else { return };
         let (mut unwritten, mut last_error) = (self.unwritten.subscribe(), None);

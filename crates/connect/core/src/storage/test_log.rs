@@ -25,7 +25,6 @@ impl TestLog {
         }
     }
 
-    /// Keeps the last record of each key.
     pub fn compact(&mut self) {
         let mut seen = BTreeSet::new();
         self.records.reverse();

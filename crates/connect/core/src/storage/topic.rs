@@ -15,7 +15,7 @@ use super::failure::failure;
 /// Java's default, which needs three brokers there.
 const USUAL_REPLICAS: usize = 3;
 
-/// A compacted topic, and what it is like if a worker has to create it.
+/// A compacted internal topic, and the settings to create it with.
 #[derive(Clone, Debug)]
 pub struct InternalTopic {
     pub name: String,
@@ -23,8 +23,7 @@ pub struct InternalTopic {
     pub key: &'static str,
     /// -1 is the brokers' default.
     pub partitions: i32,
-    /// -1 is the brokers' default. `None`, if the user gave none, is three or as many as there are
-    /// brokers.
+    /// -1 is the brokers' default. `None` means 3, capped at the number of brokers.
     pub replication_factor: Option<i16>,
     /// Topic configs. `cleanup.policy`, `partitions`, `replication.factor` and `topic` do not count.
     pub configs: Properties,
@@ -62,7 +61,7 @@ impl InternalTopic {
         configs.retain(|key, _| !["partitions", "replication.factor", "topic"].contains(&key.as_str()));
         configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
         // No other replica would have a config after a power cut. Offsets are not synced, because
-        // they could then outlast the records before them.
+        // they could then outlive the records before them.
         if replicas == 1 && self.key == "config.storage.topic" {
             configs.entry("flush.messages".to_owned()).or_insert_with(|| "1".to_owned());
         }
@@ -105,7 +104,7 @@ impl InternalTopic {
                 self.key,
                 shell_word(name)
             ))),
-            // Java does not need this right either.
+            // Java does not require this permission either.
             Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) || error.is(ErrorCode::ClusterAuthorizationFailed) => {
                 warn!("cannot check that the topic {name} has cleanup.policy=compact, because this user lacks DescribeConfigs on it");
                 Ok(())

@@ -1,4 +1,4 @@
-//! What a herder tells about connectors and tasks.
+//! The herder's response types for connectors and tasks.
 //!
 //! Source: `org.apache.kafka.connect.runtime.rest.entities`.
 
@@ -12,7 +12,6 @@ use ottla_connect_core::storage::{Entry, EntryKey, Snapshot, Status};
 pub(crate) struct ConnectorInfo {
     pub(crate) name: String,
     pub(crate) config: Properties,
-    /// The tasks have the numbers below this.
     pub(crate) task_count: u32,
     /// `source`, `sink` or `unknown`.
     pub(crate) kind: &'static str,
@@ -22,11 +21,11 @@ pub(crate) struct ConnectorInfo {
 pub(crate) struct ConnectorStateInfo {
     pub(crate) name: String,
     pub(crate) connector: Status,
-    /// In the order of their numbers.
+    /// Sorted by task number.
     pub(crate) tasks: Vec<(u32, Status)>,
-    /// The sums over its tasks, with the entry that began last at the front.
+    /// Summed over the tasks, newest entry first.
     pub(crate) ledger: Vec<(EntryKey, Entry)>,
-    /// By their ids.
+    /// Keyed by snapshot id.
     pub(crate) snapshots: BTreeMap<String, Snapshot>,
     /// `source`, `sink` or `unknown`.
     pub(crate) kind: &'static str,

@@ -1,5 +1,4 @@
-//! Remembers what a connector's references stood for when its tasks started, so that they start
-//! again after a secret has changed.
+//! Tracks the resolved secrets that tasks started with, to restart them when a secret changes.
 //!
 //! Source: `AppliedConnectorConfig`.
 
@@ -11,7 +10,7 @@ struct OfTasks {
     tasks_revision: Revision,
     /// `None` if the secrets could not be read.
     fingerprint: Option<u64>,
-    /// Whether the connector has since started here with others.
+    /// Whether the connector has since started on this worker with different secrets.
     have_changed: bool,
 }
 
@@ -33,15 +32,15 @@ impl AppliedSecrets {
         self.of_tasks.contains_key(name)
     }
 
-    /// Notes the secrets of tasks. A change that was found while they were read stays.
+    /// Records the tasks' secrets fingerprint. A change detected in the meantime is kept.
     pub(super) fn note(&mut self, name: &str, tasks_revision: Revision, fingerprint: Option<u64>) {
         self.of_tasks.entry(name.to_owned()).or_insert(OfTasks { tasks_revision, fingerprint, have_changed: false });
     }
 
     /// Compares the secrets with which a connector starts to those of its tasks.
     ///
-    /// The note on the tasks is made a moment after they start, so it may be missing, or may already
-    /// have the new secrets. The connector's previous start is older than the tasks, and counts too.
+    /// The tasks' fingerprint is recorded shortly after they start, so it may be missing or already
+    /// new. The connector's previous start predates the tasks, so it is compared too.
     pub(super) fn compare(&mut self, name: &str, revision: Revision, tasks_revision: Revision, fingerprint: u64) {
         let previous = self.of_connectors.insert(name.to_owned(), (revision, fingerprint)).filter(|(of, _)| *of == revision);
         let noted = self.of_tasks.get(name).filter(|noted| noted.tasks_revision == tasks_revision).and_then(|noted| noted.fingerprint);
@@ -62,7 +61,7 @@ mod tests {
     const OLD: u64 = 1;
     const NEW: u64 = 2;
 
-    /// Returns the notes of a worker whose connector has just had its task configs stored.
+    /// Returns the state of a worker whose connector has just had its task configs stored.
     fn started() -> AppliedSecrets {
         let mut secrets = AppliedSecrets::default();
         secrets.compare("c", 10, -1, OLD);

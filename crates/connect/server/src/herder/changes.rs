@@ -23,10 +23,10 @@ use super::leader_client::{LeaderCall, Signature};
 
 /// The group's protocol has 32,767 bytes for a name, and the ids of clients contain it.
 const MAX_NAME_BYTES: usize = 10_000;
-/// How long an answer waits for its effect to show in the statuses. The change holds regardless.
+/// How long a response waits for the change to appear in the statuses. The change applies anyway.
 const SHOWN_WITHIN: Duration = Duration::from_secs(1);
 
-/// Makes a connector's config from the one that it has.
+/// Computes a connector's new config from its current one.
 type Edit<'a> = &'a (dyn Fn(Option<&Properties>) -> Result<Properties> + Sync);
 
 impl Core {
@@ -38,7 +38,7 @@ impl Core {
         may_replace: bool,
     ) -> Result<(bool, ConnectorInfo)> {
         const ONLY_THE_LEADER: &str = "Only the leader can set connector configs.";
-        // A validation may wait for another system, so it does not hold the config topic.
+        // Validation may wait for an external system, so it runs without the config write lock.
         let (change, stored, config) = loop {
             let stored = self.begin_change(ONLY_THE_LEADER).await?.configs.connectors.get(name).cloned();
             let mut config = edit(stored.as_ref().map(|stored| &stored.config))?;
@@ -56,8 +56,8 @@ impl Core {
         }
         let sets_state = state.is_some() || (stored.is_none() && change.configs.has_target_state(name));
         let state = Vec::from_iter(sets_state.then(|| ConfigRecord::TargetState(name.to_owned(), state)));
-        // The same config only restarts the connector, as in Java. Its record would stand behind
-        // those of the tasks, which then have to be written again, and that would restart them.
+        // An unchanged config only restarts the connector, as in Java. Writing it would force a
+        // rewrite of the task configs, and so restart the tasks.
         let record = match stored.as_ref().is_some_and(|stored| stored.config == config) {
             true => ConfigRecord::Restart(RestartRequest { connector: name.to_owned(), include_tasks: false, only_failed: false }),
             false => ConfigRecord::Connector(name.to_owned(), Some(config.clone())),
@@ -110,7 +110,7 @@ impl Core {
         }
     }
 
-    /// Writes what any worker may write.
+    /// Writes a config record that does not require leadership.
     async fn announce(&self, record: ConfigRecord) -> Result<()> {
         Ok(timeout(PATIENCE, self.configs.write(vec![record])).await.map_err(|_| too_slow(PATIENCE))??)
     }
@@ -158,7 +158,7 @@ impl Herder {
     /// `None` removes a key.
     pub(crate) async fn patch_connector_config(&self, name: &str, patch: BTreeMap<String, Option<String>>) -> Result<ConnectorInfo> {
         let edit = |stored: Option<&Properties>| {
-            // The secrets return unless the patch would send them elsewhere.
+            // Masked secrets are restored, unless the patch changes where they are sent.
             let mut config = shown_config(&self.config, &self.plugins, stored.ok_or_else(|| HerderError::connector_not_found(name))?);
             for (key, value) in &patch {
                 match value {
@@ -236,7 +236,7 @@ impl Herder {
         self.core().await?.announce(ConfigRecord::LogLevel { logger: logger.to_owned(), level: level.to_owned() }).await
     }
 
-    /// Handles what another worker has sent. `body` is as it arrived.
+    /// Handles an internal request from another worker. `body` is the raw request body.
     pub(crate) async fn handle_leader_call(&self, call: LeaderCall, name: &str, body: &[u8], signature: Option<Signature>) -> Result<()> {
         let core = self.core().await?;
         let Some(cluster) = &core.cluster else {

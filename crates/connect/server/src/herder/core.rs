@@ -1,4 +1,4 @@
-//! The parts of a herder that has started. The files beside this one add what it does with them.
+//! The state of a running herder. The sibling modules add its methods.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -15,10 +15,10 @@ use super::reports::Reports;
 use super::schedule::Schedule;
 use super::settings::{ClusterSettings, Surroundings};
 
-/// The time for reading or writing the config topic, and for a rebalance that a request waits for.
+/// The timeout for config topic reads and writes, and for waiting out a rebalance.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Code that has `schedule` borrowed may borrow the others, and never the other way round.
+/// Lock order: borrow `schedule` before the other fields, never after them.
 pub(super) struct Core {
     pub(super) surroundings: Arc<Surroundings>,
     /// `None` in standalone mode.
@@ -34,7 +34,7 @@ pub(super) struct Core {
 }
 
 impl Core {
-    /// Returns the configs with all that was written before this call.
+    /// Reads to the end of the config topic and returns the configs.
     pub(super) async fn latest_configs(&self, limit: Duration) -> Result<Arc<ConfigState>> {
         Ok(timeout(limit, self.configs.refresh()).await.map_err(|_| too_slow(limit))??)
     }

@@ -1,4 +1,4 @@
-//! Why a herder refuses a request. Each kind has its HTTP status.
+//! The herder's errors, each with its HTTP status.
 //!
 //! Source: `ConnectExceptionMapper`, `HerderRequestHandler`.
 
@@ -36,7 +36,7 @@ pub(crate) enum HerderError {
 }
 
 impl HerderError {
-    /// Java has two texts for a connector that does not exist. This is that of most changes.
+    /// Java has two messages for a missing connector. Most write requests use this one.
     pub(super) fn unknown_connector(name: &str) -> HerderError {
         HerderError::NotFound(format!("Unknown connector: {name}"))
     }
@@ -45,7 +45,7 @@ impl HerderError {
         HerderError::NotFound(format!("Connector {name} not found"))
     }
 
-    /// Takes the error of a step that depends on what the user has sent.
+    /// Converts an error that may be caused by the user's input.
     pub(super) fn of_request(error: ConnectError) -> HerderError {
         match error.kind() {
             ErrorKind::Config => HerderError::BadRequest(error.to_string()),

@@ -23,7 +23,7 @@ use super::error::{HerderError, Result};
 use super::leader_client::LeaderCall;
 
 const ONLY_THE_LEADER: &str = "Only the leader may perform zombie fencing.";
-/// The pauses between a task's attempts, which outlast a change of the leader.
+/// A task's retry backoffs, in total long enough to cover a leader change.
 const PAUSES_MS: [u64; 5] = [100, 400, 1500, 4000, 8000];
 
 fn is_fenced(configs: &ConfigState, name: &str, tasks_revision: Revision) -> bool {
@@ -37,7 +37,7 @@ impl Core {
 
     /// Makes sure that no task from before the connector's last task configs can write.
     pub(super) async fn fence_zombies(&self, name: &str) -> Result<()> {
-        // A second round at the same time would fence the tasks that the first has let start.
+        // A concurrent round would fence the tasks that the first round allowed to start.
         let round = self.fencing_lock(name).await;
         let _round = round.lock().await;
         let configs = self.begin_change(ONLY_THE_LEADER).await?.configs;
@@ -70,7 +70,7 @@ impl Core {
     }
 }
 
-/// The checks of one task, which was started with the configs of `revision`.
+/// The fencing checks for a task started with the configs of `revision`.
 pub(super) struct Gate {
     core: Arc<Core>,
     job: Job,

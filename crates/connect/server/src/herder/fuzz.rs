@@ -1,4 +1,4 @@
-//! The entry of the fuzzer for what a worker reads from its group and from its topics.
+//! The fuzz target for group protocol messages and internal topic records.
 
 use bytes::Bytes;
 use ottla_connect_core::storage::{ConfigRecord, ConfigState, StatusRecord};
@@ -6,8 +6,7 @@ use serde_json::Value;
 
 use super::group::protocol::{Assignment, Protocol, WorkerState};
 
-/// Reads the bytes as the group's messages, and each line as a key, a space and a value. Panics if
-/// what was read does not survive being written.
+/// Decodes the input as group messages and as `KEY VALUE` lines. Panics unless they round-trip.
 pub fn fuzz(bytes: &[u8]) {
     if let Ok(state) = WorkerState::decode(Bytes::copy_from_slice(bytes)) {
         assert_eq!(state.encode(Protocol::Sessioned).ok().map(WorkerState::decode), Some(Ok(state)));

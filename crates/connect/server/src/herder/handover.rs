@@ -1,5 +1,4 @@
-//! What a herder does for the connectors that move between its group and Java's, and for the choice
-//! of the worker that runs Java's.
+//! Herder support for moving connectors to or from Java, and for hosting the Java worker.
 
 use std::future::pending;
 
@@ -13,7 +12,7 @@ use super::error::{HerderError, Result};
 use super::membership::Leader;
 
 impl Herder {
-    /// Succeeds in the leader, which alone gives names to connectors of either group.
+    /// Fails unless this worker is the leader, which allocates connector names in both groups.
     pub(crate) async fn require_leader(&self) -> Result<()> {
         self.core().await?.begin_change("Only the leader can change this connector.").await.map(drop)
     }
@@ -40,7 +39,7 @@ impl Herder {
         Ok(self.core().await?.configs.snapshot().target_state(name))
     }
 
-    /// Stops a connector, and waits until no worker has a task of it. Callers limit the time.
+    /// Stops a connector, and waits until no worker has a task of it. The caller sets the timeout.
     pub(crate) async fn stop_everywhere(&self, name: &str) -> Result<()> {
         self.set_target_state(name, TargetState::Stopped).await?;
         let (mut membership, tasks) = (self.core().await?.membership.subscribe(), Job::task(name, 0)..=Job::task(name, u32::MAX));

@@ -17,23 +17,21 @@ use super::error::{HerderError, Result};
 use super::leader_client::{LeaderCall, LeaderRequest};
 use super::membership::{Leader, Membership};
 
-/// The leader's hold on the config topic. `configs` stay as they are until it writes or is dropped,
-/// but for target states that other workers write.
+/// The leader's config write lock. While it is held, only target states can change.
 pub(super) struct Change {
     writer: Writer,
     pub(super) configs: Arc<ConfigState>,
 }
 
 impl Change {
-    /// Writes each batch when the one before it is safe, and reads them back.
+    /// Writes each batch after the previous one is acknowledged, and reads them back.
     pub(super) async fn write(self, batches: Vec<Vec<ConfigRecord>>) -> Result<()> {
         Ok(timeout(PATIENCE, self.writer.write(batches)).await.map_err(|_| too_slow(PATIENCE))??)
     }
 }
 
 impl Core {
-    /// Succeeds in the leader. A follower waits for the end of a rebalance, which may bring another
-    /// leader, and then names that one with `reason`.
+    /// Succeeds on the leader. A follower awaits any rebalance, then returns a forward error.
     pub(super) async fn require_leader(&self, reason: &'static str) -> Result<()> {
         let is_known = |group: &Membership| group.term().is_some() || (group.is_member() && !group.is_rebalancing);
         let _ = timeout(PATIENCE, self.membership.subscribe().wait_for(is_known)).await;
@@ -46,14 +44,14 @@ impl Core {
         }
     }
 
-    /// Fails as [`Core::require_leader`] does.
+    /// Takes the config write lock. Fails like [`Core::require_leader`].
     pub(super) async fn begin_change(&self, reason: &'static str) -> Result<Change> {
         self.require_leader(reason).await?;
         let claiming = async {
             let mut writer = self.configs.writer().await;
             let term = self.membership.borrow().term().ok_or_else(rebalancing)?;
             let configs = writer.claim(term).await?;
-            // The claim may have taken longer than the leadership.
+            // Leadership may have been lost while claiming the writer.
             let still_leads = self.membership.borrow().term() == Some(term);
             if still_leads { Ok(Change { writer, configs }) } else { Err(rebalancing()) }
         };
@@ -86,8 +84,7 @@ impl Core {
         sent.map_err(|error| HerderError::Failed(format!("the request to the leader at {url} has failed: {error}")))
     }
 
-    /// Fences the leaders before this one, and writes a session key if one is due. Returns when the
-    /// next one is.
+    /// Fences earlier leaders, and rotates the session key if due. Returns its remaining lifetime.
     pub(super) async fn lead(&self) -> Result<Duration> {
         let change = self.begin_change("Only the leader may write a session key.").await?;
         let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.needs_signatures()) else { return Ok(Duration::MAX) };

@@ -1,5 +1,4 @@
-//! How a worker asks the leader to store task configs or to fence old tasks. The REST server's side
-//! supplies the HTTP.
+//! Internal requests to the leader, to store task configs or fence old tasks.
 //!
 //! Source: `InternalClusterResource`, `InternalRequestSignature`; KIP-507.
 
@@ -35,7 +34,7 @@ pub(crate) struct LeaderRequest<'a> {
 
 #[async_trait]
 pub(crate) trait LeaderClient: Send + Sync {
-    /// Sends the request once, within a time limit. Any status but 2xx is an error, whose text has
+    /// Sends the request once, within a timeout. Any status but 2xx is an error, whose text has
     /// the leader's message.
     async fn send(&self, request: LeaderRequest<'_>) -> Result<(), String>;
 }

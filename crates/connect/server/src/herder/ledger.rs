@@ -1,5 +1,4 @@
-//! The requests about a connector's ledger and snapshots. Any worker handles them, because both
-//! lie in the status store, from which the task's worker reads.
+//! Ledger and snapshot requests. Any worker handles them, through the shared status store.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -12,17 +11,16 @@ use super::Herder;
 use super::core::{Core, PATIENCE};
 use super::error::{HerderError, Result};
 
-/// The most snapshots that a connector may have before it.
+/// The maximum number of pending snapshots per connector.
 const MAX_OPEN_SNAPSHOTS: usize = 1000;
 const MAX_TABLE_BYTES: usize = 1000;
 
 impl Core {
     async fn store(&self, records: &[StatusRecord]) -> Result<()> {
-        let away = |_| HerderError::Failed("the status topic has not taken the change in time; check the brokers".to_owned());
+        let away = |_| HerderError::Failed("timed out writing to the status topic; check the brokers".to_owned());
         Ok(timeout(PATIENCE, self.statuses.store(records)).await.map_err(away)??)
     }
 
-    /// Removes what is stored about a connector that was deleted.
     pub(super) async fn forget_ledger(&self, name: &str) -> Result<()> {
         let records = self.statuses.read().removals(name);
         self.store(&records).await
@@ -30,7 +28,7 @@ impl Core {
 }
 
 impl Herder {
-    /// Removes the entries of these tables, or without any all. Returns how many there were.
+    /// Removes the entries of `tables`, or all entries if it is empty. Returns their count.
     pub(crate) async fn clear_ledger(&self, name: &str, tables: &[&str]) -> Result<usize> {
         self.connector_info(name).await?;
         let core = self.core().await?;
@@ -45,8 +43,7 @@ impl Herder {
         core.store(&records).await.map(|()| count)
     }
 
-    /// Asks the connector's task to read tables again. Returns each request with its id. A table
-    /// that waits already keeps its request.
+    /// Requests table snapshots and returns them with their ids. Pending requests are reused.
     pub(crate) async fn request_snapshots(&self, name: &str, tables: &[String]) -> Result<Vec<(String, Snapshot)>> {
         let (info, core) = (self.connector_info(name).await?, self.core().await?);
         let refuse = |message: String| Err(HerderError::BadRequest(message));
@@ -59,12 +56,12 @@ impl Herder {
         if tables.iter().any(|table| table.trim().is_empty() || table.len() > MAX_TABLE_BYTES) {
             return refuse(format!("A table's name has 1 to {MAX_TABLE_BYTES} bytes"));
         }
-        // A request that another worker has taken, or that has just begun, must be known.
+        // Catch up first, to see requests that other workers accepted or that just started.
         core.store(&[]).await?;
         let mut open = core.statuses.read().snapshots.get(name).cloned().unwrap_or_default();
         open.retain(|_, snapshot| !snapshot.state.has_ended() && !snapshot.is_signal);
         if open.len() + tables.len() > MAX_OPEN_SNAPSHOTS {
-            return refuse(format!("A connector may have {MAX_OPEN_SNAPSHOTS} snapshots before it; ask again when some are done"));
+            return refuse(format!("A connector may have at most {MAX_OPEN_SNAPSHOTS} pending snapshots; retry when some are done"));
         }
         let (timestamp, unique) = (SystemClock::new().now_ms(), RandomState::new().hash_one(name));
         let (mut requests, mut records) = (Vec::new(), Vec::new());
@@ -82,8 +79,8 @@ impl Herder {
         core.store(&records).await.map(|()| requests)
     }
 
-    /// Ends the snapshots of these tables that wait or run, or without any all. Returns them with
-    /// their ids. The task hears of it when it next looks for requests.
+    /// Cancels the pending and running snapshots of `tables`, or all if it is empty, and returns
+    /// them with their ids. The task notices when it next polls for requests.
     pub(crate) async fn cancel_snapshots(&self, name: &str, tables: &[&str]) -> Result<Vec<(String, Snapshot)>> {
         self.connector_info(name).await?;
         let core = self.core().await?;

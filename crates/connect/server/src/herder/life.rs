@@ -1,4 +1,4 @@
-//! A herder from its start to its stop.
+//! The herder's lifecycle: startup, main loop and shutdown.
 //!
 //! Source: `DistributedHerder.run`, `DistributedHerder.halt`.
 
@@ -105,7 +105,6 @@ impl Herder {
         properties
     }
 
-    /// Returns the group's client.
     async fn connect(&self) -> Result<Cluster> {
         let own_id = format!("connect-{}", self.surroundings.worker_id);
         let id = self.config.values().optional("client.id").unwrap_or(&own_id);
@@ -174,7 +173,7 @@ impl Herder {
         result
     }
 
-    /// The client retries a join in silence, which would leave a user without a clue.
+    /// The client retries joins silently, so the user would otherwise see no cause.
     async fn warn_unless_joined(&self, settings: &ClusterSettings) {
         if timeout(2 * settings.group.session_timeout, self.ready()).await.is_err() {
             warn!(

@@ -1,4 +1,4 @@
-//! What a worker knows about its group. A standalone worker leads a group of one for ever.
+//! What a worker knows about its group. A standalone worker leads a group of one forever.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +19,14 @@ pub(super) enum Leader {
 }
 
 pub(super) struct Membership {
-    /// A leader stays one during a rebalance.
+    /// Unchanged during a rebalance.
     pub(super) leader: Leader,
     pub(super) is_rebalancing: bool,
-    /// The id and the generation that the coordinator knows, which are ahead during a rebalance.
+    /// The member id and generation at the coordinator, which are newer during a rebalance.
     pub(super) member: (String, i32),
-    /// Of the last assignment.
+    /// The generation of the last assignment.
     pub(super) generation: i32,
-    /// Until then the coordinator cannot have given this worker's jobs away. It changes without a
-    /// notification.
+    /// The lease expiry, before which jobs cannot be reassigned. Updated without notification.
     pub(super) lease: Option<Instant>,
     /// For the leader, the URL of the worker that runs each job, or is still stopping it.
     pub(super) owners: BTreeMap<Job, String>,
@@ -39,12 +38,11 @@ impl Membership {
         Membership { leader, is_rebalancing: false, member, generation: 0, lease: None, owners }
     }
 
-    /// A process that was paused knows by this that it is out, before anything else tells it.
+    /// Checks the lease too, so a suspended process notices its eviction immediately.
     pub(super) fn is_member(&self) -> bool {
         !matches!(self.leader, Leader::Unknown(_)) && self.lease.is_none_or(|lease| Instant::now() < lease)
     }
 
-    /// Returns the term, if this worker leads.
     pub(super) fn term(&self) -> Option<u64> {
         match self.leader {
             Leader::This { term } if self.is_member() => Some(term),

@@ -47,7 +47,7 @@ use ottla_connect_core::config::WorkerConfig;
 use ottla_connect_core::plugins::Plugins;
 
 enum Phase {
-    /// With what the herder waits for.
+    /// Holds a description of what the herder is waiting for.
     Starting(String),
     Running(Arc<Core>),
     Stopped,
@@ -105,7 +105,7 @@ impl Herder {
         let _ = core.membership.subscribe().wait_for(|group| group.is_member()).await;
     }
 
-    /// Ends the wait for the config in a connector's file, which is stored now or never will be.
+    /// Releases tasks waiting for a startup file's config, which is now stored or never will be.
     pub(crate) fn withdraw(&self, connector: &str) {
         if let Some(core) = self.started() {
             core.reschedule(&mut |schedule| schedule.withdraw(connector));

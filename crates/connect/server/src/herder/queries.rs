@@ -1,5 +1,4 @@
-//! The requests that change nothing. Every worker answers them from what it has read, also during
-//! a rebalance.
+//! Read-only requests. Every worker serves them locally, even during a rebalance.
 //!
 //! Source: `AbstractHerder`.
 
@@ -58,7 +57,7 @@ impl Core {
 }
 
 impl Herder {
-    /// Returns the names in their order.
+    /// Returns the connector names, sorted.
     pub(crate) async fn connectors(&self) -> Result<Vec<String>> {
         Ok(self.core().await?.configs.snapshot().connectors.keys().cloned().collect())
     }
@@ -74,7 +73,6 @@ impl Herder {
         })
     }
 
-    /// Returns the config of each task, in the order of their numbers.
     pub(crate) async fn task_configs(&self, name: &str) -> Result<Vec<Properties>> {
         Ok(self.core().await?.connector(name).await?.tasks.clone())
     }
@@ -95,17 +93,15 @@ impl Herder {
         all.map(|info| if info.connector.worker_id == self.surroundings.worker_id { core.with_ledger(info) } else { info }).collect()
     }
 
-    /// Returns what each task on this worker has done.
     pub(crate) fn task_counts(&self) -> BTreeMap<TaskId, Arc<Counts>> {
         self.started().map(|core| core.worker.task_counts()).unwrap_or_default()
     }
 
-    /// Returns what the connectors and tasks on this worker report, each with its connector's name.
+    /// Returns the gauges of local connectors and tasks, each with its connector's name.
     pub(crate) fn gauges(&self) -> Vec<(String, Arc<dyn Gauges>)> {
         self.started().map(|core| core.worker.gauges()).unwrap_or_default()
     }
 
-    /// Returns what statuses call this worker.
     pub(crate) fn worker_id(&self) -> &str {
         &self.surroundings.worker_id
     }

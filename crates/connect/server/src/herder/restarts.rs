@@ -26,7 +26,7 @@ impl Core {
         jobs.filter(|(job, status)| is_restarted(request, job.task.is_some(), status.state)).map(|(job, _)| job.clone()).collect()
     }
 
-    /// Restarts a job if it is here. Only the leader knows where else it is.
+    /// Restarts a local job. Only the leader knows the owner of a remote one.
     async fn restart(self: &Arc<Core>, job: Job) -> Result<()> {
         let configs = self.configs_with(&job.connector).await;
         if !configs.connectors.contains_key(&job.connector) {

@@ -1,5 +1,4 @@
-//! Carries out the schedule on the worker. Nothing here waits for a connector, so one that hangs
-//! delays no other.
+//! Executes the schedule. It never waits for a connector, so a hung one delays no other.
 
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use super::fencing::Gate;
 use super::schedule::{Schedule, Step};
 
 impl Core {
-    /// Changes the schedule, and starts and stops what it then calls for.
+    /// Applies `change` to the schedule, then starts and stops jobs accordingly.
     pub(super) fn reschedule(self: &Arc<Core>, change: &mut dyn FnMut(&mut Schedule)) {
         self.schedule.send_modify(|schedule| {
             change(schedule);
@@ -27,7 +26,7 @@ impl Core {
         });
     }
 
-    /// Follows the configs, and waits until none of the chosen jobs is still stopping here.
+    /// Applies the latest configs, and waits until no chosen local job is still stopping.
     pub(super) async fn settle(self: &Arc<Core>, is_chosen: &(dyn Fn(&Job) -> bool + Sync)) {
         self.reschedule(&mut |_| {});
         let _ = self.schedule.subscribe().wait_for(|schedule| !schedule.stopping().any(is_chosen)).await;

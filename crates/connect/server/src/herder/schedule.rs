@@ -1,5 +1,4 @@
-//! Decides what this worker starts and stops, from the configs and the jobs that it holds. It is
-//! pure.
+//! Decides which jobs this worker starts and stops, from its configs and assignment. No I/O.
 //!
 //! Invariant: a task starts with new configs only after the connector's old tasks have stopped,
 //! because the new ones may divide the work differently. On this worker the schedule sees to that.
@@ -7,8 +6,8 @@
 //!
 //! Invariant: a task neither starts nor resumes its work with a config that the user has replaced.
 //!
-//! Differs: Java's tasks do, until their new configs arrive. By then they have written what had
-//! piled up to the old destination, or without the new transforms.
+//! Differs: Java's tasks keep the old config until the new one arrives, and meanwhile write their
+//! backlog to the old destination, or without the new transforms.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +40,7 @@ pub(super) struct Schedule {
     announced: Announced,
 }
 
-/// The configs in the files with which this process has started, until it has stored them.
+/// Connector configs from the startup files that are not stored yet.
 pub(crate) type Announced = BTreeMap<String, Properties>;
 
 impl Schedule {
@@ -61,7 +60,6 @@ impl Schedule {
         self.announced.remove(connector);
     }
 
-    /// Returns the state that a job here has been told to have.
     pub(super) fn target_state(&self, job: &Job) -> TargetState {
         self.slots.get(job).map_or(TargetState::Paused, |slot| slot.target_state)
     }
@@ -126,7 +124,7 @@ impl Schedule {
         }
         for job in wanted {
             let Some(revision) = configs.revision_of(&job).filter(|_| !self.slots.contains_key(&job)) else { continue };
-            // The tasks here all have one revision, because none starts beside an outdated one.
+            // All local tasks share one revision, because none starts while an outdated one runs.
             let mut tasks = self.slots.range(Job::all_of(&job.connector)).filter(|(job, _)| job.task.is_some());
             if job.task.is_none() || (revision <= self.assigned_at && tasks.next().is_none_or(|(_, slot)| slot.revision == revision)) {
                 let slot =
@@ -139,7 +137,7 @@ impl Schedule {
     }
 }
 
-/// Returns the state for a job that is not at work yet.
+/// Returns the target state for a job that is not running yet.
 fn first_state(job: &Job, configs: &ConfigState, announced: &Announced) -> TargetState {
     let is_replaced =
         configs.connectors.get(&job.connector).filter(|_| job.task.is_some()).is_some_and(|stored| {

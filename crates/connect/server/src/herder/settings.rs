@@ -1,4 +1,4 @@
-//! What a herder is given: by the program around it, and by the keys of a distributed worker.
+//! The herder's context, and the settings of a distributed worker.
 //!
 //! Source: `DistributedConfig`.
 //!
@@ -20,12 +20,11 @@ use super::signing::Signing;
 /// What a worker without a port advertises, as in Java.
 pub(crate) const NO_URL: &str = "NOTUSED";
 
-/// Sets the level of a logger in this process.
 pub(crate) type SetLogLevel = Arc<dyn Fn(&str, &str) + Send + Sync>;
 
-/// What a herder needs from the program around it.
+/// The dependencies that the host program supplies to a herder.
 pub(crate) struct Surroundings {
-    /// What statuses call the worker, such as `host:8083`.
+    /// The id shown in statuses, such as `host:8083`.
     pub(crate) worker_id: String,
     /// The URL that the worker advertises, such as `http://host:8083/`.
     pub(crate) url: String,
@@ -33,13 +32,13 @@ pub(crate) struct Surroundings {
     /// With one, no other worker of the group may have the same `worker_id`.
     pub(crate) leader_client: Option<Arc<dyn LeaderClient>>,
     pub(crate) set_log_level: SetLogLevel,
-    /// Tasks that have other configs wait until the program calls `Herder::withdraw`.
+    /// Configs from the startup files. Tasks with other configs wait for `Herder::withdraw`.
     pub(crate) announced: Announced,
 }
 
 pub(super) struct ClusterSettings {
     pub(super) group: GroupSettings,
-    /// The best that this worker offers.
+    /// The newest protocol that this worker offers.
     pub(super) protocol: Protocol,
     pub(super) max_delay: Duration,
     pub(super) sync_timeout: Duration,
@@ -48,10 +47,10 @@ pub(super) struct ClusterSettings {
 }
 
 impl ClusterSettings {
-    /// Returns whether this worker makes session keys as a leader, and refuses unsigned requests.
+    /// Returns whether this worker makes session keys as a leader, and rejects unsigned requests.
     ///
-    /// Differs: Java asks the protocol of the group, so one worker with an older one opens the ports
-    /// of all. That worker signs all the same, as soon as the config topic has a key.
+    /// Differs: Java goes by the group's protocol, so one older worker disables verification on
+    /// all. Such a worker still signs its requests once the config topic has a key.
     pub(super) fn needs_signatures(&self) -> bool {
         self.protocol == Protocol::Sessioned
     }

@@ -14,7 +14,7 @@ use ring::hmac;
 use super::error::{HerderError, Result};
 use super::leader_client::Signature;
 
-/// Java's name of each algorithm, and the bytes of a key that Java makes for it.
+/// Each algorithm with its Java name and Java's key size in bytes.
 static ALGORITHMS: [(&str, &hmac::Algorithm, usize); 4] = [
     ("HmacSHA1", &hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, 64),
     ("HmacSHA256", &hmac::HMAC_SHA256, 32),
@@ -28,7 +28,7 @@ type Algorithm = &'static (&'static str, &'static hmac::Algorithm, usize);
 pub(super) struct Signing {
     key_algorithm: Algorithm,
     key_bytes: usize,
-    /// Zero keeps a key for ever.
+    /// Zero keeps a key forever.
     key_ttl_ms: i64,
     signs_with: Algorithm,
     accepts: Vec<Algorithm>,

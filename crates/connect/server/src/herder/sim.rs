@@ -1,9 +1,9 @@
-//! Plays random histories of a cluster with the config state, the schedule, the assignor and the
-//! group's bytes that ship. Workers come and go, read the configs late and stop tasks slowly.
-//! Leaders die in the middle of a commit, the topic is compacted, and assignments get lost.
+//! A randomized cluster simulation using the real config state, schedule, assignor and protocol
+//! encoding. Workers come and go, read the configs late and stop tasks slowly. Leaders die in the
+//! middle of a commit, the topic is compacted, and assignments get lost.
 //!
-//! The coordinator and the order of a member's steps are the simulation's own. A worker that goes
-//! takes its tasks with it: one that is only cut off is the business of the lease and of fencing.
+//! The coordinator and the order of a member's steps are simulated. A departing worker's tasks stop
+//! with it. Partitioned workers are not modeled: the lease and fencing handle those.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,7 @@ struct Node {
     schedule: Schedule,
     /// Each job that has started and not stopped, with its config.
     running: BTreeMap<Job, Properties>,
-    /// What the node has said in the rebalance that is going on.
+    /// The node's join metadata in the current rebalance.
     joined: Option<WorkerState>,
     rejoin_at: Option<Duration>,
 }
@@ -42,7 +42,7 @@ impl Node {
     }
 }
 
-/// Returns what a connector wants for its tasks.
+/// Generates a connector's task configs.
 fn tasks_of(connector: &Properties) -> Vec<Properties> {
     vec![connector.clone(); connector["version"].parse::<usize>().unwrap() % 5]
 }
@@ -167,7 +167,7 @@ impl World {
         }
     }
 
-    /// Returns whether all that the connectors want runs, with its latest config.
+    /// Returns whether every configured job is running with its latest config.
     fn is_settled(&self) -> bool {
         let mut wanted = BTreeMap::new();
         for (name, connector) in &self.log.read().connectors {

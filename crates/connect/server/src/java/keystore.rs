@@ -11,7 +11,7 @@ use ottla_security::settings::Settings;
 use ottla_security::tls::ClientTls;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-/// The format wants a password. The rights of the file's folder are what protects the key.
+/// JKS requires a password. The directory's permissions are what protects the key.
 pub(super) const PASSWORD: &str = "ottla-connect";
 pub(super) const HOST: &str = "127.0.0.1";
 
@@ -27,7 +27,7 @@ const DIGEST_BYTES: usize = 20;
 /// A key lasts for one run of the worker, however long that is.
 const DAYS: u32 = 20 * 365;
 
-/// Returns a new store for Java, which is its truststore too, and the TLS with which to call it.
+/// Returns a new keystore for Java, also used as its truststore, and matching client TLS.
 pub(super) fn new_key() -> anyhow::Result<(Vec<u8>, ClientTls)> {
     let authority = Authority::new("CN=ottla connect", Validity::days(DAYS))?;
     let issued = authority.issue("CN=localhost", &["localhost", HOST], Validity::days(DAYS))?;

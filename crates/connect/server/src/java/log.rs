@@ -1,5 +1,4 @@
-//! Copies the output of the Java worker into this worker's log, with the level of each line and
-//! without secrets.
+//! Forwards the Java worker's output to this worker's log, with levels kept and secrets redacted.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,7 +31,7 @@ pub(super) const CONFIGS: [(&str, &str, &str); 2] = [
     ),
 ];
 
-/// The same for SLF4J's own logger and for the JDK's.
+/// The JVM options that configure SLF4J's simple logger and JDK logging.
 pub(super) const OPTIONS: [&str; 4] = [
     "-Dorg.slf4j.simpleLogger.showThreadName=false",
     "-Dorg.slf4j.simpleLogger.log.org.apache.kafka=warn",
@@ -40,7 +39,7 @@ pub(super) const OPTIONS: [&str; 4] = [
     "-Djava.util.logging.SimpleFormatter.format=%4$s %5$s%6$s%n",
 ];
 
-/// The child may still log a config that it has refused, or that has been replaced.
+/// How many recent configs stay redacted. The JVM may still log rejected or replaced ones.
 const MAX_RECENT: usize = 64;
 
 #[derive(Default)]
@@ -69,7 +68,7 @@ impl LogSecrets {
     }
 }
 
-/// Follows the lines of one stream.
+/// The parser state for one output stream.
 struct Lines {
     /// A line without a level, as in a stack trace, has that of the line before.
     level: Level,

@@ -1,11 +1,10 @@
-//! Apache's workers beside this one, which run the connectors of jars in a group of their own.
+//! Integration with Apache's Java workers, which run jar connectors in a separate group.
 //!
-//! `settings` say whether they exist already or the leader starts one. `supervisor` keeps that one
-//! running: `process` is one run of it, with its `properties`, its `keystore` and its `log`,
-//! from which `secrets` are taken out.
-//! `workers` is what the REST API asks, through a `port`. `zombies` are waited for before a move.
+//! `settings` selects existing workers or a child JVM on the leader. `supervisor` restarts the
+//! child `process`, which has `properties`, a `keystore` and a `log` with `secrets` redacted.
+//! `workers` queries them over REST, and `zombies` fences old tasks before a move.
 //!
-//! One group of both kinds would not do, because Java's leader assigns a task to any worker.
+//! A mixed group would not work, because a Java leader assigns any task to any worker.
 
 mod keystore;
 mod log;

@@ -1,6 +1,6 @@
 //! Calls the REST API of Apache's workers.
 //!
-//! Invariant: a request has this worker's login, and never that of the user who has caused it.
+//! Invariant: requests carry this worker's credentials, never the calling user's.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,13 +16,13 @@ use ottla_wire::internal::java::trim;
 use serde_json::Value;
 use tokio::time::sleep;
 
-/// The header by which a worker notices that a `java.url` leads to it, and so maybe in a circle.
+/// Marks forwarded requests, to detect a `java.url` that points at an ottla worker and may loop.
 pub(crate) const FROM_OTTLA: &str = "x-ottla-java";
-/// A little less than a request to this worker may take, so that the answer names Java.
+/// Slightly below this worker's request timeout, so that the error can name the Java worker.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(85);
 const REBALANCE_PAUSE: Duration = Duration::from_millis(250);
 
-/// Why Java's workers have no answer, as a whole sentence.
+/// Why the Java workers are unavailable, as a complete sentence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Unavailable(pub(crate) String);
@@ -34,7 +34,7 @@ impl Unavailable {
 }
 
 /// Returns whether Java's REST API can address a connector by this name. Kafka 4 stores other ones too,
-/// and then refuses every request for them.
+/// and then rejects every request for them.
 pub(crate) fn is_addressable(name: &str) -> bool {
     trim(name) == name && !["", ".", ".."].contains(&name) && !name.contains(|it: char| it.is_control() || r"/\%".contains(it))
 }
@@ -51,9 +51,9 @@ fn conflict(mut body: Value) -> Value {
 
 pub(crate) struct Port {
     client: HttpClient,
-    /// Of workers of one group, without slashes at their ends.
+    /// The worker URLs of one group, without trailing slashes.
     pub(super) urls: Vec<String>,
-    /// Counts the silences. The worker with this index, modulo their number, is asked first.
+    /// The index of the URL to try first, modulo their count. Incremented when one hangs.
     first: AtomicUsize,
     authorization: Option<String>,
 }
@@ -64,7 +64,7 @@ impl Port {
         Port { client: HttpClient::new(tls.map(Arc::new), limits), urls, first: AtomicUsize::new(0), authorization }
     }
 
-    /// A worker that takes connections and never answers would otherwise hide all after it.
+    /// Rotates the URLs, so that a hung worker does not block the ones after it.
     pub(super) fn prefer_next(&self) {
         self.first.fetch_add(1, Ordering::Relaxed);
     }
@@ -85,7 +85,7 @@ impl Port {
         Err(Unavailable(reasons.join("; ")))
     }
 
-    /// An error has its reason, and whether the worker may have carried out the request.
+    /// On failure, returns the reason and whether the request may have taken effect.
     async fn send_to(&self, url: &str, method: &Method, target: &str, body: &Value) -> Result<(StatusCode, Value), (String, bool)> {
         let mut request = Request::builder().method(method).uri(format!("{url}{target}")).header(FROM_OTTLA, "true");
         request = request.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json");
@@ -103,12 +103,11 @@ impl Port {
             StatusCode::LOOP_DETECTED => Err(("it is a worker of ottla that passes on connectors; correct java.url".to_owned(), false)),
             _ if is_rebalance(status, &json) => Ok((StatusCode::CONFLICT, conflict(json))),
             _ if is_connects => Ok((status, json)),
-            // A worker that starts answers so, and a proxy before one.
+            // A starting worker, or a proxy in front of one, responds like this.
             _ => Err((format!("it answers with HTTP {status}, and not as Kafka Connect does"), status.is_server_error())),
         }
     }
 
-    /// Returns the body of a read that must succeed.
     pub(super) async fn get(&self, target: &str) -> Result<Value, Unavailable> {
         match self.send(&Method::GET, target, &Value::Null).await? {
             (StatusCode::OK, json) => Ok(json),
@@ -117,7 +116,7 @@ impl Port {
     }
 
     /// Returns a connector's config and tasks. Unlike the list of connectors, the answer comes only
-    /// after the worker has read its configs. Callers limit its time.
+    /// after the worker has read its configs. The caller sets the timeout.
     pub(super) async fn info(&self, name: &str) -> Result<Option<Value>, Unavailable> {
         loop {
             match self.send(&Method::GET, &format!("/connectors/{}", encoded(name)), &Value::Null).await? {

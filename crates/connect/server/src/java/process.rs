@@ -27,7 +27,7 @@ const MAIN_CLASS: &str = "org.apache.kafka.connect.cli.ConnectDistributed";
 /// A shell leads the process group of the child. Its input ends when this process closes the pipe or
 /// dies, and then it removes the child's folder and kills the group.
 const GUARD: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$1"; kill -s KILL 0"#;
-/// The variables of Kafka's scripts, each with what counts if it is not set.
+/// The environment variables of Kafka's scripts, with their defaults.
 const VARIABLES: [(&str, &str); 5] = [
     ("KAFKA_HEAP_OPTS", "-Xmx2G"),
     ("KAFKA_JVM_PERFORMANCE_OPTS", "-XX:+ExitOnOutOfMemoryError -Djava.awt.headless=true"),
@@ -46,7 +46,7 @@ pub(super) struct Process {
     guard: Child,
     /// It is kept apart, because waiting for the guard would close it.
     guard_input: Option<ChildStdin>,
-    /// They copy standard output and standard error.
+    /// The tasks that forward stdout and stderr.
     copiers: Vec<JoinHandle<Option<String>>>,
     folder: Folder,
     pub(super) port: Arc<Port>,
@@ -84,7 +84,7 @@ impl Process {
         let mut guard = guard.process_group(0).spawn().context("cannot run /bin/sh")?;
         let group = guard.id().and_then(|id| i32::try_from(id).ok()).context("/bin/sh has ended at once")?;
 
-        // If another program takes the port meanwhile, it lacks the key, and the next run has another.
+        // A program that grabs the port meanwhile lacks the key, and the next run picks a new port.
         let address = std::net::TcpListener::bind((HOST, 0)).and_then(|socket| socket.local_addr()).context("cannot find a free port")?;
         let url = format!("https://{address}");
         let file = folder.write("worker.properties", worker_file(settings, &url, &folder.write("worker.jks", &store)?).as_bytes())?;
@@ -105,11 +105,11 @@ impl Process {
         self.java.id().unwrap_or_default()
     }
 
-    /// Waits until the child or its guard has ended, and returns a clause that says so.
+    /// Waits until the child or its guard exits, and describes the exit for the log.
     pub(super) async fn ended(&mut self) -> String {
         tokio::select! {
             status = self.java.wait() => status.map_or_else(|error| format!("is lost ({error})"), |status| format!("has ended ({status})")),
-            _ = self.guard.wait() => "has lost the shell that ends it with this worker".to_owned(),
+            _ = self.guard.wait() => "has lost its watchdog shell".to_owned(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The properties of the Java worker that the leader starts: this worker's, with a group of its own.
+//! The child Java worker's properties: this worker's, but with a separate group.
 
 use std::fmt::Write;
 
@@ -9,7 +9,7 @@ use ottla_connect_core::config::{WorkerConfig, is_of_security};
 /// The prefix of the properties that only Java's worker gets.
 pub(super) const OF_CHILD: &str = "java.worker.";
 
-/// The beginnings of the keys on which the port's protection, the list of connectors or a move depend.
+/// Prefixes of keys that cannot be overridden: security, listing and moves depend on them.
 const FIXED: [&str; 11] = [
     "admin.listeners",
     "bootstrap.servers",
@@ -24,7 +24,7 @@ const FIXED: [&str; 11] = [
     "status.storage.",
 ];
 
-/// `given` has references in the place of secrets, and Java resolves them.
+/// `given` has references instead of secrets, and Java resolves them.
 pub(super) fn of_child(
     worker: &WorkerConfig,
     given: &Properties,
@@ -57,7 +57,7 @@ pub(super) fn of_child(
     Ok(child)
 }
 
-/// Gives the worker's TLS and login to the clients of Java's tasks, where ours would use them.
+/// Passes the worker's TLS and credentials to Java task clients, as for native tasks.
 fn share_login(child: &mut Properties) {
     let login: Vec<(String, String)> = child.clone().into_iter().filter(|(key, _)| is_of_security(key)).collect();
     for prefix in ["producer.", "consumer."] {

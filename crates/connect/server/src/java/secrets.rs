@@ -1,7 +1,7 @@
-//! The secrets of Java's connectors, and what keeps them out of the log of the child.
+//! Finds the secrets of Java connectors, and redacts them in the child worker's log.
 //!
-//! Invariant: a config is noted before the child can see it. It sees only the stored configs, and
-//! those that this worker sends.
+//! Invariant: a config's secrets are registered before the child can see it. It sees only stored
+//! configs and those that this worker sends.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ impl JavaWorkers {
         Some(all)
     }
 
-    /// Notes a config that the child is about to get, or to give up.
+    /// Registers for redaction a config that the child is about to receive or drop.
     pub(crate) async fn keep_out_of_log(&self, worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Result<()> {
         if self.is_child() {
             self.log_secrets.add(self.secrets(plugins, config).await.redactor(worker, config).await?);
@@ -34,7 +34,7 @@ impl JavaWorkers {
         Ok(())
     }
 
-    /// Notes the child's own properties and all stored configs, with the present values of references.
+    /// Registers the secrets of the child's properties and of all stored configs for redaction.
     pub(super) async fn note_stored(&self, worker: &WorkerConfig, plugins: &Plugins, child: &ChildSettings) -> Option<()> {
         let by_name = JavaSecrets { plugins, passwords: Some(BTreeSet::new()) };
         let mut stored = vec![by_name.redactor(worker, &child.properties).await.ok()?];

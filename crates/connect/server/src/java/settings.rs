@@ -23,7 +23,6 @@ const PASSWORD: &str = "java.password";
 const GROUP: &str = "java.group.id";
 const TLS_PREFIX: &str = "java.ssl.";
 
-/// Returns whether this file reads the key.
 pub(crate) fn is_java_key(key: &str) -> bool {
     key == LIBS || key == URL || is_for_url(key)
 }
@@ -55,7 +54,7 @@ pub(crate) enum JavaSettings {
 pub(crate) struct ChildSettings {
     pub(super) java: PathBuf,
     pub(super) class_path: OsString,
-    /// They lack the port, which is another at each start. References are not resolved.
+    /// Excludes the port, which changes at each start. References are not resolved.
     pub(super) properties: Properties,
     pub(super) configs: InternalTopic,
     pub(super) statuses: InternalTopic,
@@ -117,7 +116,6 @@ impl ChildSettings {
     }
 }
 
-/// Returns the child's topics of configs and statuses.
 pub(crate) fn topics_of_child(worker: &WorkerConfig) -> [InternalTopic; 2] {
     ["config", "status"].map(|store| {
         let own = worker.internal_topic(store);

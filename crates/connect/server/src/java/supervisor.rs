@@ -25,11 +25,11 @@ use crate::herder::Herder;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// After a run of this length the pauses are short again.
+/// The restart backoff resets after a run of this length.
 const STEADY_AFTER: Duration = Duration::from_secs(120);
 const START_POLL: Duration = Duration::from_millis(250);
 const POLL: Duration = Duration::from_secs(5);
-/// A reference may name a file that never answers.
+/// A reference may name a file whose read blocks.
 const SECRETS_LIMIT: Duration = Duration::from_secs(60);
 /// A child whose port is silent for this long is killed.
 const SILENCE_LIMIT: Duration = Duration::from_secs(300);
@@ -56,7 +56,7 @@ pub(crate) async fn supervise(
     supervisor.stop("Java's worker stops with this one").await;
 }
 
-/// Tells a worker without jars that its group has had some, whose connectors it cannot even list.
+/// Warns if Java support is off but the group still has jar connectors, which it cannot list.
 pub(crate) async fn warn_of_left_connectors(worker: &WorkerConfig) -> Option<()> {
     let topic = format!("{}-java", worker.internal_topic("config").name);
     let admin = Admin::connect(&client_config(ClientKind::Admin, &worker.client_properties(ClientKind::Admin)).ok()?).await.ok()?;
@@ -70,7 +70,7 @@ pub(crate) async fn warn_of_left_connectors(worker: &WorkerConfig) -> Option<()>
     Some(())
 }
 
-/// Keeps the list of connectors recent for the time when the workers are away.
+/// Refreshes the cached connector list, which is served while the Java workers are down.
 async fn watch_existing(java: &JavaWorkers) -> Infallible {
     let mut last = None;
     loop {
@@ -150,7 +150,7 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Returns a clause that says how the run has ended, and whether the worker had answered.
+    /// Runs the child once. Returns how it exited, and whether it ever responded.
     async fn run_once(&mut self, settings: &ChildSettings) -> (String, bool) {
         let (java, worker, plugins) = (self.java, self.worker, self.plugins);
         let note_secrets = || timeout(SECRETS_LIMIT, java.note_stored(worker, plugins, settings));
@@ -194,7 +194,7 @@ impl Supervisor<'_> {
 }
 
 async fn answers(java: &JavaWorkers, port: &Port) -> bool {
-    // The root answers even while the worker waits for its brokers.
+    // `GET /` responds even while the worker waits for its brokers.
     java.poll().await.is_ok() || timeout(POLL, port.get("/")).await.is_ok_and(|root| root.is_ok())
 }
 

@@ -1,7 +1,6 @@
-//! What this worker knows about Java's workers, and its way to ask them.
+//! Queries the Java workers, and caches their state.
 //!
-//! Invariant: a connector is absent only if its group's configs were read. Otherwise the answer is
-//! [`Unavailable`].
+//! Invariant: a connector is reported absent only if its group's configs could be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -22,7 +21,7 @@ use super::log::LogSecrets;
 use super::port::{Port, Unavailable, is_addressable};
 use super::settings::{ChildSettings, JavaSettings};
 
-/// A read waits no longer, because it holds up the list of this worker's own connectors.
+/// The read timeout. Short, because a read delays the listing of native connectors too.
 const READ_LIMIT: Duration = Duration::from_secs(10);
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// How long a change waits for a worker that is starting, or for the configs.
@@ -33,7 +32,7 @@ type Connectors = BTreeMap<String, JavaConnector>;
 
 #[derive(Clone)]
 pub(super) enum Link {
-    /// It will probably answer soon.
+    /// The worker is starting and should respond soon.
     Starting(Unavailable),
     Up(Arc<Port>),
     Down(Unavailable),
@@ -41,12 +40,12 @@ pub(super) enum Link {
 
 #[derive(Clone)]
 pub(crate) struct JavaConnector {
-    /// With its passwords.
+    /// Includes unmasked passwords.
     pub(crate) config: Properties,
     pub(crate) task_count: u32,
     /// `source`, `sink` or `unknown`.
     pub(crate) kind: &'static str,
-    /// Only the config topic tells it.
+    /// Known only when read from the config topic.
     pub(crate) target_state: Option<TargetState>,
 }
 
@@ -58,12 +57,12 @@ impl JavaConnector {
     }
 }
 
-/// What Java's workers have last said.
+/// The latest responses of the Java workers.
 #[derive(Default)]
 struct Memory {
     connectors: Option<Connectors>,
     plugins: Option<Value>,
-    /// The keys that each class declares as passwords.
+    /// The password keys of each class.
     passwords: BTreeMap<String, BTreeSet<String>>,
     /// A read has timed out. Further ones fail at once, until a poll is answered.
     is_silent: bool,
@@ -106,7 +105,7 @@ impl JavaWorkers {
         }
     }
 
-    /// Returns the topics that a child has for itself.
+    /// Returns the child worker's own internal topics.
     pub(crate) fn topics(&self) -> Vec<String> {
         self.child().into_iter().flat_map(|child| [child.configs.name.clone(), child.statuses.name.clone()]).collect()
     }
@@ -118,7 +117,6 @@ impl JavaWorkers {
         ["key.converter", "value.converter", "header.converter"].into_iter().filter(is_overridden).collect()
     }
 
-    /// Returns the names of a child's providers of secrets.
     pub(crate) fn providers(&self) -> impl Iterator<Item = &str> {
         self.child().and_then(|child| child.properties.get("config.providers")).into_iter().flat_map(|all| all.split(',')).map(str::trim)
     }
@@ -144,12 +142,12 @@ impl JavaWorkers {
         self.memory.lock().failures += 1;
     }
 
-    /// Returns how often a child has ended by itself.
+    /// Returns the number of unexpected child exits.
     pub(crate) fn failures(&self) -> u64 {
         self.memory.lock().failures
     }
 
-    /// Waits until no other request to this worker changes the connector with this name.
+    /// Locks a connector name against concurrent changes through this worker.
     pub(crate) async fn turn(&self, name: &str) -> OwnedMutexGuard<()> {
         let turn = {
             let mut turns = self.turns.lock();
@@ -168,13 +166,13 @@ impl JavaWorkers {
         }
     }
 
-    /// Sends a request that a user waits for, and for that waits for a child that is starting.
+    /// Sends a user's request, first waiting for a starting child.
     pub(crate) async fn send(&self, method: &Method, target: &str, body: &Value) -> Result<(StatusCode, Value)> {
         let _ = timeout(PATIENCE, self.link.subscribe().wait_for(|link| !matches!(link, Link::Starting(_)))).await;
         self.port()?.send(method, target, body).await
     }
 
-    /// Sends a read that has to be quick.
+    /// Sends a GET request with a short timeout.
     pub(crate) async fn read(&self, target: &str) -> Result<(StatusCode, Value)> {
         self.quickly(self.port()?.send(&Method::GET, target, &Value::Null)).await
     }
@@ -190,7 +188,7 @@ impl JavaWorkers {
         answer.map_err(|_| silent())?
     }
 
-    /// Asks for the connectors, also after a silence.
+    /// Refreshes the connector list, even after a timeout.
     pub(super) async fn poll(&self) -> Result<()> {
         let result = self.within_limit(self.ask_for_connectors()).await;
         if result.is_err() {
@@ -215,7 +213,7 @@ impl JavaWorkers {
         Ok(())
     }
 
-    /// Notes what an answer says about a connector. `None` stands for one that does not exist.
+    /// Caches a connector's info. `None` means that it does not exist.
     pub(crate) fn remember(&self, name: &str, info: Option<&Value>) {
         if let Some(known) = &mut self.memory.lock().connectors {
             match info.and_then(JavaConnector::of_info) {
@@ -240,7 +238,7 @@ impl JavaWorkers {
         Some(JavaConnector { config: stored.config.clone(), task_count: stored.task_count(), kind, target_state })
     }
 
-    /// Returns the connectors, or while they cannot be read, those that there were last.
+    /// Returns the connectors, falling back to the cached list.
     pub(crate) async fn connectors(&self) -> Result<Connectors> {
         if !self.is_child() {
             let asked = self.quickly(self.ask_for_connectors()).await;
@@ -252,7 +250,7 @@ impl JavaWorkers {
         Ok(configs.connectors.keys().filter_map(|name| Some((name.clone(), self.of_stored(&configs, name)?))).collect())
     }
 
-    /// Returns a connector as it was last seen, without asking anybody.
+    /// Returns a connector from the cache.
     pub(crate) fn known(&self, name: &str) -> Option<JavaConnector> {
         if !self.is_child() {
             return self.remembered(name);
@@ -261,7 +259,7 @@ impl JavaWorkers {
         self.of_stored(&store.snapshot(), name)
     }
 
-    /// Returns a connector as it is now.
+    /// Fetches a connector's current state.
     pub(crate) async fn find(&self, name: &str) -> Result<Option<JavaConnector>> {
         if self.is_child() {
             let refreshed = timeout(PATIENCE, self.store().await?.refresh()).await.map_err(|_| unread())?;
@@ -276,7 +274,7 @@ impl JavaWorkers {
         Ok(info.as_ref().and_then(JavaConnector::of_info))
     }
 
-    /// Returns all plugins, or while they cannot be read, those that there were last.
+    /// Returns all plugins, falling back to the cached list.
     pub(crate) async fn plugins(&self) -> Result<Value> {
         const TARGET: &str = "/connector-plugins?connectorsOnly=false";
         let last = self.memory.lock().plugins.clone();
@@ -288,7 +286,6 @@ impl JavaWorkers {
         }
     }
 
-    /// Returns whether Java's workers have a plugin.
     pub(crate) async fn has_plugin(&self, class: &str) -> Result<bool> {
         let (status, _) = self.send(&Method::GET, &path_of_plugin(class), &Value::Null).await?;
         // A plugin that fails to describe itself exists all the same.

@@ -1,7 +1,7 @@
-//! Makes sure that the tasks of a connector that moves to the other group can do no more.
+//! Fences or waits out a connector's old tasks when it moves between native and Java workers.
 //!
-//! Neither group does that by itself: the ids of a source's transactions begin with its group, and
-//! a sink's new tasks would share the partitions with its old ones.
+//! Neither group does that by itself: a source's transactional ids start with its group id, and a
+//! sink's new tasks would share the partitions with its old ones.
 
 use std::time::Duration;
 

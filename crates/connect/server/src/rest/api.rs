@@ -1,4 +1,4 @@
-//! Runs a request: finds its route, and forwards it if the herder says so.
+//! Routes a REST request, and forwards it to another worker if the herder requires it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,21 +30,20 @@ use crate::java::JavaWorkers;
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// What the REST API is the face of.
+/// The worker components behind the REST API.
 pub(crate) struct Backend {
     pub(crate) herder: Arc<Herder>,
     pub(crate) config: Arc<WorkerConfig>,
     pub(crate) plugins: Arc<Plugins>,
     /// The workers for the connectors of jars.
     pub(crate) java: Option<Arc<JavaWorkers>>,
-    /// What statuses call this worker.
     pub(crate) worker_id: String,
     pub(crate) kafka_version: &'static str,
     /// `None` until a broker has answered.
     pub(crate) cluster_id: watch::Receiver<Option<String>>,
 }
 
-/// The routes that a port has.
+/// Which routes a listener serves.
 #[derive(Clone)]
 pub(crate) enum Scope {
     All(Arc<Backend>),

@@ -1,4 +1,4 @@
-//! A request with its path and its query taken apart.
+//! A REST request with its parsed path and query.
 
 use std::borrow::Cow;
 
@@ -60,7 +60,7 @@ impl<'a> Call<'a> {
         self.request.headers().get(name)?.to_str().ok()
     }
 
-    /// Returns the body, which must say that it is JSON.
+    /// Returns the body, whose content type must be JSON.
     pub(super) fn body(&self) -> Result<&'a [u8]> {
         let is_json = |text: &str| text.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json");
         if self.header(CONTENT_TYPE.as_str()).is_some_and(is_json) {

@@ -1,4 +1,4 @@
-//! The ports of a worker, their TLS, and who may use them.
+//! The REST server's listeners, TLS and authentication.
 //!
 //! Differs: without `listeners` Java always listens on all addresses. Source: `RestServerConfig`,
 //! `RestServer`, `SSLUtils`, `BasicAuthSecurityRestExtension`.
@@ -29,7 +29,7 @@ const TLS_PREFIX: &str = "listeners.https.";
 const ADMIN_TLS_PREFIX: &str = "admin.listeners.https.";
 const EXTENSIONS: &str = "rest.extension.classes";
 const BASIC_AUTH: &str = "org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension";
-/// Our own key. It saves the JAAS file, whose only purpose here is to name the password file.
+/// An ottla extension that names the password file directly, without a JAAS file.
 const PASSWORD_FILE: &str = "authentication.password.file";
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const REALM: &str = "KafkaConnect";
@@ -49,13 +49,12 @@ const KEYS: [&str; 11] = [
     RESPONSE_HEADERS,
 ];
 
-/// Returns whether this file reads the key.
 pub fn is_rest_key(key: &str) -> bool {
     let is_for_tls = |prefix| key.strip_prefix(prefix).is_some_and(|key| key.starts_with("ssl."));
     KEYS.contains(&key) || is_for_tls(TLS_PREFIX) || is_for_tls(ADMIN_TLS_PREFIX)
 }
 
-/// A port that is bound.
+/// A bound listener.
 pub(super) struct Endpoint {
     /// Without brackets. It is empty for all addresses.
     pub(super) host: String,
@@ -66,7 +65,7 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns whether other machines reach it, and only a login could keep them out.
+    /// Returns whether the listener is reachable remotely and requires no client certificate.
     pub(super) fn needs_login(&self) -> bool {
         !self.is_loopback && !self.requires_certificates
     }
@@ -97,7 +96,7 @@ impl RestConfig<'_> {
         self.text(key).unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
     }
 
-    /// Refuses what would leave the worker less protected than its owner believes.
+    /// Rejects security settings that would be silently ineffective.
     pub(super) fn check(&self) -> anyhow::Result<()> {
         if self.text(RESPONSE_HEADERS).is_some() {
             bail!("{RESPONSE_HEADERS} is not supported; remove it, and let a proxy set the headers");
@@ -205,7 +204,6 @@ impl RestConfig<'_> {
         own.filter(|(key, _)| key.starts_with("ssl.")).collect()
     }
 
-    /// Returns the TLS with which this worker calls others.
     pub(super) fn client_tls(&self, endpoints: &[Endpoint]) -> anyhow::Result<Option<Arc<ClientTls>>> {
         if endpoints.iter().all(|endpoint| endpoint.listener.tls.is_none()) && self.text("rest.advertised.listener").is_none() {
             return Ok(None);
@@ -235,7 +233,7 @@ impl RestConfig<'_> {
         Ok(url(scheme, &host, port.transpose()?.unwrap_or(own.port)) + "/")
     }
 
-    /// `own` are the users to admit if the properties name none.
+    /// Sets up authentication. `own` is the fallback if the properties name no users.
     pub(super) fn logins(&self, own: Option<&Users>) -> anyhow::Result<Option<Logins>> {
         let users = match (self.text(PASSWORD_FILE), self.text(EXTENSIONS), own) {
             (Some(file), ..) => read_users(file)?,

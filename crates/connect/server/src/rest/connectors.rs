@@ -155,7 +155,7 @@ impl Connectors<'_> {
             return done(self.herder.restart_connector(name).await, StatusCode::NO_CONTENT);
         }
         let mut info = self.herder.restart_connector_and_tasks(name, include_tasks, only_failed).await?;
-        // A worker of Apache's that has forwarded this request cannot read another field.
+        // An Apache worker that forwarded this request cannot parse an extra field.
         info.connector.last_error = None;
         info.tasks.iter_mut().for_each(|(_, status)| status.last_error = None);
         Ok(with_json(StatusCode::ACCEPTED, &entities::connector_status(&info)))

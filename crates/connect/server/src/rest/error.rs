@@ -1,4 +1,4 @@
-//! A refusal of the REST API, and the bodies of responses.
+//! REST API errors, and helpers that build responses.
 //!
 //! Source: `ConnectExceptionMapper`, `ErrorMessage`.
 
@@ -27,7 +27,7 @@ impl Refusal {
         Refusal::Status(StatusCode::NOT_FOUND, message.into())
     }
 
-    /// Returns a refusal that only names its status, as Jersey's own do.
+    /// Returns an error whose message is just the HTTP status, like Jersey's.
     pub(super) fn plain(status: StatusCode) -> Refusal {
         Refusal::Status(status, format!("HTTP {status}"))
     }
@@ -69,7 +69,7 @@ pub(super) fn with_error(status: StatusCode, message: &str) -> Response<Bytes> {
     with_json(status, &json!({"error_code": status.as_u16(), "message": message}))
 }
 
-/// Returns the message of another worker's refusal, or else its status.
+/// Returns the error message in another worker's response, or else its status.
 pub(super) fn message_of(response: &Response<Bytes>) -> String {
     let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     body["message"].as_str().map_or_else(|| format!("HTTP {}", response.status()), str::to_owned)

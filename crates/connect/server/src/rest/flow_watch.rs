@@ -1,7 +1,8 @@
 //! The metrics and probes of MirrorMaker, on its internal port or on that of `metrics.listener`.
 //!
-//! The metrics are those of each flow's worker, with the label `flow`. A flow that has stopped fails
-//! only `/ready`: a restart of the process would not mend it, and would interrupt the other flows.
+//! The metrics are those of each flow's worker, with the label `flow`. A flow that has stopped
+//! fails only `/ready`: a restart of the process would not fix it, and would interrupt the other
+//! flows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,8 +23,7 @@ use crate::herder::{Health, Herder};
 /// The herders by the source and the target of their flows.
 pub(crate) type Herders = BTreeMap<(String, String), Arc<Herder>>;
 
-/// Returns why this process does not do its part of a flow. Whoever asks has not logged in, so the
-/// text has no error of a task.
+/// Returns why a flow is unhealthy here. Omits task errors, as probes are unauthenticated.
 fn trouble(herder: &Herder) -> Option<String> {
     if let Health::Starting(reason) | Health::Unhealthy(reason) = herder.health() {
         return Some(reason);
@@ -72,7 +72,7 @@ impl MetricsPort {
         Ok(MetricsPort { host, socket })
     }
 
-    /// Answers until the future is dropped.
+    /// Serves requests until the future is dropped.
     pub(crate) fn serve(self, herders: Arc<Herders>) -> Pending<'static, ()> {
         metrics_port::serve(Arc::new(Watched(herders)), Guard { host: Some(self.host), ..Guard::default() }, vec![self.socket])
     }

@@ -1,4 +1,4 @@
-//! Sends requests to other workers: those of users that this worker cannot handle, and its own.
+//! Forwards user requests, and sends internal requests, to other workers.
 //!
 //! Source: `HerderRequestHandler`, `RestClient`.
 
@@ -21,9 +21,8 @@ pub(super) const SIGNATURE_ALGORITHM: &str = "x-connect-request-signature-algori
 #[derive(Clone)]
 pub(crate) struct Peers {
     pub(super) client: HttpClient,
-    /// The URL that this worker advertises.
     pub(super) own_url: String,
-    /// What stands before `/connectors` in this worker's own requests.
+    /// The path prefix before `/connectors` in internal requests.
     pub(super) prefix: String,
 }
 
@@ -60,8 +59,7 @@ impl Peers {
         Ok(response)
     }
 
-    /// Refuses this worker's own URL, which workers on different machines share if they listen on
-    /// localhost.
+    /// Rejects this worker's own URL, which workers on other hosts share if they use localhost.
     fn check_other(&self, url: &str) -> std::result::Result<(), String> {
         if url != self.own_url {
             return Ok(());

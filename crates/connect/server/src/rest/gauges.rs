@@ -13,7 +13,7 @@ type Samples = Vec<(Labels, f64)>;
 pub(super) struct OwnGauges(BTreeMap<String, (&'static str, Samples)>);
 
 impl OwnGauges {
-    /// Adds those of a worker. Each gets the labels `common` before its own.
+    /// Adds a worker's gauges, with the `common` labels first.
     pub(super) fn add(&mut self, herder: &Herder, common: &[(&str, &str)]) {
         for (connector, gauges) in herder.gauges() {
             gauges.read(&mut |gauge, own, value| {

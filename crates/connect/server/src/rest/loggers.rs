@@ -18,10 +18,10 @@ use super::call::Call;
 use super::error::{Refusal, Result, empty, ok};
 use crate::herder::Herder;
 
-/// These are listed even before their first line.
+/// Loggers that are listed even before they have logged anything.
 const USUAL: [&str; 3] = ["ottla::client", "ottla::connect", "ottla::connector"];
 
-/// Java's packages, each with the logger that does their work. The first that contains a name counts.
+/// Maps Java packages to the equivalent ottla loggers. The first match wins.
 const ALIASES: [(&str, &str); 12] = [
     ("org.apache.kafka.connect.runtime.rest", "ottla::connect::rest"),
     ("org.apache.kafka.connect.runtime.distributed", "ottla::connect::herder"),
@@ -37,7 +37,7 @@ const ALIASES: [(&str, &str); 12] = [
     ("com.mongodb.kafka", "ottla::connector"),
 ];
 
-/// When each logger last got another level. A process has one set of loggers.
+/// When each logger's level last changed. Loggers are process-wide.
 static MODIFIED: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
 
 fn modified() -> MutexGuard<'static, BTreeMap<String, i64>> {

@@ -14,7 +14,7 @@ use ottla_wire::internal::SharedSort;
 use super::gauges::OwnGauges;
 use crate::herder::{Health, Herder};
 
-/// The partitions of a task that get a series. They are those with the most lag.
+/// The maximum number of per-partition series for a task. The most lagging ones are chosen.
 const MAX_PARTITIONS: usize = 100;
 const SOURCE: Option<&str> = Some("source");
 const SINK: Option<&str> = Some("sink");
@@ -26,7 +26,7 @@ const COUNTERS: [(&str, &str, Count, Option<&str>); 7] = [
     ("kafka_connect_sink_task_sink_record_read", "The records that a sink task has read.", Count::Records, SINK),
     ("kafka_connect_task_error_records_skipped", "The bad records that errors.tolerance=all has skipped.", Count::Skipped, None),
     ("kafka_connect_task_error_deadletterqueue_produce_requests", "The dead letters that were sent.", Count::DeadLetters, SINK),
-    ("kafka_connect_task_error_retries", "The calls that were repeated after a passing error.", Count::Retries, None),
+    ("kafka_connect_task_error_retries", "The calls that were retried after a transient error.", Count::Retries, None),
     ("kafka_connect_task_failures", "How often a task has failed.", Count::Failures, None),
 ];
 
@@ -85,8 +85,7 @@ struct Task {
     standing: Standing,
 }
 
-/// The samples of the workers in a process. They are gathered first, because those of one metric
-/// have to stand together.
+/// The samples of all workers in the process, collected first to group them by metric.
 #[derive(Default)]
 pub(crate) struct Samples {
     healths: Vec<(Labels, f64)>,
@@ -101,7 +100,7 @@ pub(crate) struct Samples {
 }
 
 impl Samples {
-    /// Adds those of a worker. Each gets the labels `common` before its own.
+    /// Adds a worker's samples, with the `common` labels first.
     pub(crate) fn add(&mut self, herder: &Herder, worker_id: &str, common: &[(&str, &str)]) {
         let labels = |own: &[(&str, &str)]| Labels::new(common.iter().chain(own).copied());
         let (mut counts, connectors_before, tasks_before) = (herder.task_counts(), self.connector_states.len(), self.task_states.len());

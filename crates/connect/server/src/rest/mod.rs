@@ -43,7 +43,7 @@ use self::forward::Peers;
 pub(crate) use self::loggers::set_level;
 use crate::herder::LeaderClient;
 
-/// Ports that are bound, and not served yet. A herder needs their URL first.
+/// Listeners that are bound but not yet serving, because a herder needs their URL first.
 pub(crate) struct Ports {
     usual: Group,
     /// `None` if the usual ports have `/admin`.
@@ -51,7 +51,7 @@ pub(crate) struct Ports {
     peers: Peers,
 }
 
-/// Ports with the same routes.
+/// Listeners that serve the same routes.
 struct Group {
     endpoints: Vec<Endpoint>,
     options: Options,
@@ -67,7 +67,7 @@ impl Group {
 }
 
 impl Ports {
-    /// `properties` have their references resolved. `users` may log in if they name no others.
+    /// `properties` must be resolved. `users` is the fallback if they define no users.
     pub(crate) async fn bind(properties: &Properties, users: Option<&Users>) -> anyhow::Result<Ports> {
         let config = RestConfig(properties);
         config.check()?;
@@ -79,7 +79,7 @@ impl Ports {
         Ok(Ports { usual, admin, peers })
     }
 
-    /// Returns the URLs on which the worker listens, with commas between them.
+    /// Returns the listener URLs, comma-separated.
     pub(crate) fn urls(&self) -> String {
         self.usual.endpoints.iter().map(Endpoint::url).collect::<Vec<_>>().join(",")
     }
@@ -119,7 +119,7 @@ impl Ports {
     }
 }
 
-/// Dropping it closes the ports at once.
+/// The running REST server. Dropping it closes the listeners immediately.
 pub(crate) struct Serving {
     api: Arc<Rest>,
     stop: watch::Sender<()>,

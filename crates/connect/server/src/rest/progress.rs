@@ -1,4 +1,4 @@
-//! `GET /progress`: how far each task of the cluster has come.
+//! `GET /progress`: the progress counters of every task in the cluster.
 //!
 //! The numbers change too often for the status topic, so the worker that gets the request asks the
 //! others. It leaves out the tasks of one that does not answer in time, or is Apache's.
@@ -21,7 +21,7 @@ use crate::herder::Herder;
 
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The numbers of tasks, by their connectors and their own numbers.
+/// Progress counters by connector name and task number.
 type Tasks = BTreeMap<String, BTreeMap<String, Value>>;
 
 pub(super) async fn of_cluster(herder: &Herder, worker_id: &str, peers: &Peers, call: &Call<'_>) -> Result<Response<Bytes>> {

@@ -1,4 +1,4 @@
-//! The paths of the REST API, the methods that each has, and the rights that they need.
+//! The REST API's paths, their methods, and the permissions that they require.
 
 use hyper::Method;
 use ottla_service::caller::AclOperation;
@@ -24,7 +24,7 @@ pub(super) enum Route {
     SetLevel,
 }
 
-/// What lies below `/connectors/NAME`.
+/// The routes under `/connectors/NAME`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConnectorRoute {
     Info,
@@ -53,12 +53,12 @@ pub(super) enum ConnectorRoute {
 
 const STATES: Rules = READS.needing(AclOperation::Describe);
 const CONFIGS: Rules = READS.needing(AclOperation::DescribeConfigs);
-/// A connector reads and writes files and topics as the worker does. A user who may alter the cluster
-/// can give themselves every ACL, and is an administrator already.
+/// A connector accesses files and topics as the worker, so changing one requires Alter on the
+/// cluster. Such a user can grant themselves any ACL anyway.
 const ALTERS: Rules = CHANGES.needing(AclOperation::Alter);
 /// A validation opens the files and hosts that its config names.
 const VALIDATES: Rules = MAY_CHANGE.needing(AclOperation::Alter);
-/// The herder checks the signature of another worker in the place of a login.
+/// Internal requests are authenticated by their signature, which the herder checks.
 const SIGNED: Rules = CHANGES.open();
 
 const ROUTES: &[routes::Route<Route>] = {

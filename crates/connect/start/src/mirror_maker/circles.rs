@@ -1,11 +1,11 @@
-//! Refuses the flows of a file that would carry records back to where they came from, without end.
+//! Rejects MirrorMaker flows that would replicate records in an endless cycle.
 
 use anyhow::ensure;
 use ottla_connect_api::Properties;
 use ottla_connector_mirror::flow::Flow;
 use ottla_wire::internal::Collect;
 
-/// An enabled flow. Its clusters have the names of the file, which its own aliases may differ from.
+/// An enabled flow, with the file's cluster names, which may differ from the flow's aliases.
 pub(super) struct Edge<'a> {
     pub(super) source: &'a str,
     pub(super) target: &'a str,
@@ -19,7 +19,7 @@ pub(super) fn refuse(edges: &[Edge<'_>], file: &Properties) -> anyhow::Result<()
     refuse_unknown_prefixes(edges)
 }
 
-/// Keeps the flows from whose target the records can go on for ever.
+/// Keeps only the flows that are part of a cycle or lead into one.
 fn circle<'e, 'a>(mut edges: Vec<&'e Edge<'a>>) -> Vec<&'e Edge<'a>> {
     loop {
         let (sources, count) = (edges.iter().map(|edge| edge.source).collect_set(), edges.len());
@@ -30,8 +30,8 @@ fn circle<'e, 'a>(mut edges: Vec<&'e Edge<'a>>) -> Vec<&'e Edge<'a>> {
     }
 }
 
-/// An alias without a flow's prefix renames the cluster in all flows, as in Java. The name of a copy
-/// then no longer tells the flow back where it comes from.
+/// An alias without a flow prefix renames the cluster in all flows, as in Java. The reverse flow
+/// then cannot recognize a remote topic's origin by its name.
 fn refuse_shared_aliases(edges: &[Edge<'_>], file: &Properties) -> anyhow::Result<()> {
     for Edge { source, target, .. } in circle(edges.iter().collect()).into_iter().filter(|edge| !edge.flow.policy.is_identity) {
         for (key, alias) in [("source.cluster.alias", source), ("target.cluster.alias", target)] {
@@ -47,8 +47,8 @@ fn refuse_shared_aliases(edges: &[Edge<'_>], file: &Properties) -> anyhow::Resul
     Ok(())
 }
 
-/// Refuses a flow that adds a prefix, if the flow back keeps the name. That name does not tell that
-/// the topic has been in the target, so each round would make one more topic in both clusters.
+/// Rejects a prefixing flow whose reverse flow keeps topic names. Such a name hides that the topic
+/// came from the target, so each round trip would add a topic to both clusters.
 fn refuse_growing_names(edges: &[Edge<'_>]) -> anyhow::Result<()> {
     for Edge { source, target, flow } in edges.iter().filter(|edge| !edge.flow.policy.is_identity) {
         let back = edges.iter().find(|it| it.flow.policy.is_identity && it.source == *target && it.target == *source);
@@ -82,15 +82,15 @@ fn refuse_hidden_origins(edges: &[Edge<'_>]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Refuses opposite flows of which neither knows the prefix that the other adds. Each round would
+/// Rejects opposite flows of which neither knows the prefix that the other adds. Each round would
 /// make one more topic in both clusters.
 fn refuse_unknown_prefixes(edges: &[Edge<'_>]) -> anyhow::Result<()> {
     for Edge { source, target, flow } in edges {
         let Some(back) = edges.iter().find(|it| it.source == *target && it.target == *source) else { continue };
-        // The flow back writes them to this source, and they have a prefix under both policies.
+        // The reverse flow writes heartbeats to this source, and both policies prefix them.
         let heartbeats = back.flow.config.boolean("emit.heartbeats.enabled").then_some("heartbeats");
         for topic in flow.config.list("topics").iter().map(String::as_str).chain(heartbeats) {
-            // A name that has gone around twice stands for one that never stops.
+            // A topic that completes two round trips is assumed to cycle forever.
             let mut way = [&back.flow, flow, &back.flow, flow].into_iter();
             let last = way.try_fold(flow.remote_topic(topic), |name, next| next.copies(&name).then(|| next.remote_topic(&name)));
             ensure!(

@@ -1,6 +1,6 @@
-//! Tries the logins at the sources before the flows start.
+//! Verifies the credentials for the source clusters before the flows start.
 //!
-//! Differs: Java runs on although no source admits it, and copies nothing.
+//! Differs: Java keeps running, and copies nothing, if every source rejects its credentials.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::error;
 
-/// Users have set levels for this name.
+/// A released logger name, which users' level settings refer to.
 const LOGGER: &str = "ottla_connector_mirror::maker::logins";
 
-/// A source that does not answer in this time may only be away, so its flows start.
+/// A source that times out may be down only temporarily, so its flows still start.
 const LIMIT: Duration = Duration::from_secs(3);
 
-/// Logs each source that refuses its login, and fails if all do.
+/// Logs each source that rejects the credentials, and fails if all do.
 pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
     let (mut tries, mut count) = (JoinSet::new(), 0);
     for flow in flows {

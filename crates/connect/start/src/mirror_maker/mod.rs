@@ -1,5 +1,5 @@
-//! `ottla mirror-maker`, which runs the flows of a file. `plan` reads that file with its `old_keys`,
-//! `circles` refuses flows that would never end, and `logins` tries the passwords.
+//! `ottla mirror-maker`. `plan` parses the properties file, including its `old_keys`. The other
+//! modules reject replication cycles and verify credentials.
 //!
 //! Standard output gets one line, when all flows have started. If they cannot start, standard error
 //! gets the reason in one line.
@@ -31,10 +31,9 @@ use tracing::{info, warn};
 
 use self::plan::Plan;
 
-/// Users have set levels for this name.
+/// A released logger name, which users' level settings refer to.
 const LOGGER: &str = "ottla_connector_mirror::maker";
 
-/// Returns the command line of `ottla mirror-maker`.
 pub fn command() -> Command {
     let file = Arg::new("mirror-file").value_name("FILE").num_args(0..).value_hint(ValueHint::FilePath);
     let command = args::command("mirror-maker", "Replicate topics and group offsets between clusters")
@@ -54,7 +53,6 @@ pub fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// Runs the command with the arguments after its name.
 pub fn main(words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {
     let mut session = Session::of_process("ottla mirror-maker".to_owned(), Exit(2));
     let result = run(&mut session, words, plugins);

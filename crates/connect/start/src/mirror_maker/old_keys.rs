@@ -13,7 +13,7 @@ pub(super) const REMOVED: [(&str, &str); 3] = [
     ("auto.include.jmx.reporter", "ottla has no JMX; metrics.listener=HOST:PORT serves metrics"),
 ];
 
-/// Returns each old key with its successor. The three connectors have the same.
+/// Returns each old key with its new name. They are the same for all three connectors.
 pub(super) fn renamed() -> Vec<(&'static str, &'static str)> {
     renamed_keys(SOURCE_CLASS)
 }
@@ -26,7 +26,7 @@ pub(super) fn why_removed(key: &str) -> Option<&'static str> {
     REMOVED.into_iter().find(|(old, _)| *old == key).map(|(_, why)| why)
 }
 
-/// Gives the old keys of a connector their new names. As in Kafka 3, a new key wins over its old one.
+/// Renames deprecated keys. As in Kafka 3, a new key wins over its old one.
 pub(super) fn rename(config: &mut Properties) {
     for (old, new) in renamed() {
         if let Some(value) = config.remove(old) {

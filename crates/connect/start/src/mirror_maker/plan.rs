@@ -1,5 +1,4 @@
-//! Turns `mm2.properties` into a worker and three connectors for each flow, and names the keys that
-//! reach none of them.
+//! Turns `mm2.properties` into a worker and three connectors per flow, and reports unused keys.
 //!
 //! Source: `MirrorMakerConfig`.
 //!
@@ -23,18 +22,18 @@ use super::old_keys;
 const METRICS: &str = "metrics.listener";
 const INTERNAL_REST: &str = "dedicated.mode.enable.internal.rest";
 const ROLES: [&str; 3] = ["consumer.", "producer.", "admin."];
-/// The beginnings of the keys without a prefix that all workers get.
+/// Prefixes of the top-level keys that every worker receives.
 #[rustfmt::skip]
 const OF_WORKERS: [&str; 11] = [
     "offset.storage.", "config.storage.", "status.storage.", "key.converter", "value.converter", "header.converter", "task.", "worker.",
     "config.providers", "connector.tasks.max", "state.dir",
 ];
-/// Each pair of clusters is looked at.
+/// Bounded because every pair of clusters is examined.
 const MAX_CLUSTERS: usize = 200;
 
 pub(super) struct Plan {
     pub(super) flows: Vec<FlowSettings>,
-    /// The properties of the port for other processes, if there is one.
+    /// The properties of the internal REST listener, if enabled.
     pub(super) rest: Option<Properties>,
     /// The address of the port for metrics and probes, if there is one.
     pub(super) metrics: Option<String>,
@@ -109,8 +108,7 @@ impl<'a> File<'a> {
         self.properties.iter().filter(|(key, _)| is_wanted(key)).map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
-    /// Returns a cluster's keys without its alias. An address or a login without an alias is for
-    /// all.
+    /// Returns a cluster's keys without the alias. Top-level connection keys apply to all.
     fn cluster(&self, alias: &str) -> Properties {
         let mut properties = self.select(&is_of_connection);
         properties.extend(self.with_prefix(&format!("{alias}.")));
@@ -145,8 +143,7 @@ impl<'a> File<'a> {
             let (name, mut config) = (class.rsplit('.').next().unwrap_or(class).to_owned(), self.connector(source, target));
             config.extend([("name".to_owned(), name.clone()), ("connector.class".to_owned(), class.to_owned())]);
             if class != SOURCE_CLASS {
-                // Only the records of topics have a position, and so only they can be copied
-                // exactly once.
+                // Only mirrored records have a source offset, which exactly-once requires.
                 config.remove("exactly.once.support");
             }
             (name, config)
@@ -155,7 +152,7 @@ impl<'a> File<'a> {
         Ok(FlowSettings { source: source.to_owned(), target: target.to_owned(), worker, connectors })
     }
 
-    /// A key that is meant to guard a broker's metrics must not leave these open in silence.
+    /// Rejects the broker's metrics security keys, which would silently not protect this port.
     fn metrics_listener(&self) -> anyhow::Result<Option<String>> {
         let mut own = self.select(&|key| key == METRICS || key.starts_with("config.providers"));
         if !own.contains_key(METRICS) {
@@ -218,7 +215,7 @@ impl<'a> File<'a> {
                     Some(format!("no flow has the cluster {alias}"))
                 }
                 true => why_unused(&format!("source.{own}")),
-                // The worker names the keys that it lacks.
+                // The worker reports its own unknown keys.
                 false if is_target || is_of_connection(own) => None,
                 false if is_own(own) => Some(format!("it is a key of a flow, as in {alias}->TARGET.{own}")),
                 false => {
@@ -233,7 +230,7 @@ impl<'a> File<'a> {
             return (!has_rest).then(|| format!("{INTERNAL_REST} is not true"));
         }
         let similar = closest(key, definition().keys().iter().map(|key| key.facts().name)).map(|name| format!("did you mean {name}?"));
-        Some(similar.unwrap_or_else(|| "a key of a client or a worker needs a cluster's alias before it".to_owned()))
+        Some(similar.unwrap_or_else(|| "client and worker keys need a cluster alias as their prefix".to_owned()))
     }
 
     /// Returns the warning about a key that has a new name.
@@ -258,8 +255,7 @@ impl<'a> File<'a> {
     fn refuse_circles(&self) -> anyhow::Result<()> {
         let mut edges = Vec::new();
         for &(source, target) in &self.pairs {
-            // The validation of the connectors reports what is wrong, after it has resolved
-            // references.
+            // Connector validation reports errors later, after resolving references.
             let config = definition().parse(&self.connector(source, target)).ok().filter(|config| config.boolean("enabled"));
             let flow = config.and_then(|config| Flow::new(&config, &Properties::new()).ok());
             edges.extend(flow.map(|flow| Edge { source, target, flow }));
@@ -341,7 +337,7 @@ mod tests {
         let renamed = "A->B.source.cluster.alias=prod A->B.target.cluster.alias=dr";
         assert!(is_refused(renamed) && is_refused("A->B.replication.policy.separator=_"));
         assert_eq!(refusal(&format!("{renamed} B->A.source.cluster.alias=dr B->A.target.cluster.alias=prod")), None);
-        // Only the heartbeats go around.
+        // Only the heartbeats form a cycle.
         assert!(is_refused(&format!("{renamed} topics=t")));
         assert_eq!(refusal(&format!("{renamed} topics=t emit.heartbeats.enabled=false")), None);
     }

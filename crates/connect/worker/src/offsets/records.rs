@@ -37,10 +37,9 @@ fn usual_key(connector: &str, partition: &JsonMap) -> Vec<u8> {
     json!([connector, as_hash_map(partition)]).to_string().into_bytes()
 }
 
-/// The stored offsets of one connector.
 #[derive(Default)]
 pub(super) struct Stored {
-    /// The partitions by their usual keys.
+    /// The source partitions by their canonical keys.
     partitions: BTreeMap<Vec<u8>, Row>,
 }
 
@@ -76,7 +75,7 @@ impl Stored {
                 Ok(Some(offset)) => offsets.insert(partition.clone(), offset),
                 Ok(None) => {}
                 Err(_) => {
-                    // `ottla restore` leaves such a text where the connector would skip records.
+                    // `ottla restore` stores a string where the offset would skip records.
                     let text = serde_json::from_slice::<String>(value).map(|text| format!(" but says '{text}'")).unwrap_or_default();
                     let reason = format!("is not a JSON object{text}; stop the connector, and change or reset its offsets");
                     return Err(ConnectError::failed(format!("the stored offset of {} {reason}", json!(partition))));

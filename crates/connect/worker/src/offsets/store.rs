@@ -19,10 +19,9 @@ use tokio::time::timeout;
 use super::records::{Change, OffsetChanges, Stored, parse_key};
 
 /// How long a read, or a user's change, may take. A read waits for open transactions, which end
-/// after a minute unless a connector has another time limit.
+/// after a minute unless a connector has another timeout.
 const LIMIT: Duration = Duration::from_secs(80);
 
-/// The entries of each connector.
 type Table = Arc<Mutex<HashMap<String, Entries>>>;
 
 /// The partition and the timestamp of the last record of each key.
@@ -74,7 +73,7 @@ impl Backing {
         match self {
             Backing::File(file) => file.read().await,
             Backing::Topic { name, log, table } => {
-                let reason = "the brokers are away, or a transaction in it is still open";
+                let reason = "the brokers are unreachable, or a transaction in it is still open";
                 timeout(LIMIT, log.read_to_end()).await.map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
                 Ok(table.lock().get(connector).cloned().unwrap_or_default())
             }
@@ -83,7 +82,7 @@ impl Backing {
 
     async fn write(&self, changes: Vec<Change>, limit: Duration) -> Result<()> {
         match self {
-            // A write that was given up could still land, and after a later one.
+            // No timeout: an abandoned write could still complete, and overwrite a later one.
             Backing::File(file) => file.write(changes).await,
             Backing::Topic { name, log, .. } => {
                 let late = || format!("the brokers have not acknowledged a write to {name} within {} ms", limit.as_millis());
@@ -93,7 +92,7 @@ impl Backing {
     }
 }
 
-/// The worker's own store.
+/// The worker's global offset store.
 pub(crate) struct OffsetStore(Backing);
 
 impl OffsetStore {
@@ -141,12 +140,12 @@ impl OffsetStore {
     }
 }
 
-/// The stores of one connector.
+/// A connector's view of the global offset store and its own offsets topic.
 pub(crate) struct ConnectorOffsets<'a> {
     connector: String,
     of_worker: &'a Backing,
     own: Option<Backing>,
-    /// What the last read has found.
+    /// The result of the last read.
     stored: Stored,
     write_limit: Duration,
 }
@@ -156,7 +155,7 @@ impl ConnectorOffsets<'_> {
         self.own.as_ref().unwrap_or(self.of_worker)
     }
 
-    /// Returns the topic that counts and its number of partitions, unless the offsets are in a file.
+    /// Returns the primary offsets topic and its partition count, or `None` for a file.
     pub(crate) fn topic(&self) -> Option<(&str, usize)> {
         if let Backing::Topic { name, log, .. } = self.primary() { Some((name, log.partition_count())) } else { None }
     }
@@ -191,8 +190,9 @@ impl ConnectorOffsets<'_> {
         self.primary().write(self.records(offsets), self.write_limit).await
     }
 
-    /// Copies offsets that the connector's own topic has, unless that is the worker's under another
-    /// address. Nothing fences a copy, so a zombie's would there replace its successor's offset.
+    /// Mirrors offsets to the worker's topic, unless it is the connector's own under another
+    /// address. Mirror writes are not fenced, so a zombie could then overwrite its successor's
+    /// offset.
     ///
     /// Differs: Java compares the addresses, and then makes such copies.
     pub(crate) async fn copy_to_worker(&self, offsets: &Offsets) -> Result<()> {

@@ -1,7 +1,6 @@
 //! Writes Avro's container files. Source: "Object Container Files" in the Avro specification.
 //!
-//! While an object is open, each of its records has its length before it. Reading the object puts
-//! them into blocks.
+//! Records are buffered with a length prefix, and grouped into blocks when the object is written.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 
@@ -18,7 +17,6 @@ use super::store::Content;
 const BLOCK_BYTES: usize = 64_000;
 const MARKER_BYTES: usize = 16;
 
-/// Appends a record to an open object.
 pub(super) fn write_record(writer: &AvroWriter, value: &Value, out: &mut Vec<u8>) -> Result<()> {
     let start = out.len() + 4;
     out.resize(start, 0);
@@ -41,12 +39,12 @@ pub(super) fn container(writer: &AvroWriter, codec: &'static str, records: Conte
     (Box::new(Cursor::new(header).chain(blocks)), length)
 }
 
-/// The marker that ends the header, and then the blocks.
+/// A reader that yields the header's sync marker, followed by the data blocks.
 struct Blocks {
     records: BufReader<Content>,
     codec: &'static str,
-    /// It is the hash of the first record, and not random. A replay then writes the same file, and the
-    /// header shows with which record a file begins.
+    /// The sync marker: a hash of the first record instead of random bytes. A replay then writes an
+    /// identical file, and the header identifies the first record.
     marker: Option<[u8; MARKER_BYTES]>,
     ready: Cursor<Vec<u8>>,
 }

@@ -26,7 +26,7 @@ struct Avro {
     codec: &'static str,
     is_enhanced: bool,
     keeps_meta_data: bool,
-    /// The one that was used last comes last.
+    /// Most recently used last.
     writers: Vec<(Option<SchemaRef>, AvroWriter)>,
 }
 
@@ -44,7 +44,7 @@ impl Avro {
     }
 }
 
-/// Most records share their schema, so the addresses spare the comparison of its fields.
+/// Compares pointers first, because most records share their schema.
 pub(super) fn is_same_schema(one: &Option<SchemaRef>, other: &Option<SchemaRef>) -> bool {
     one.as_ref().map(SchemaRef::as_ptr) == other.as_ref().map(SchemaRef::as_ptr) || one == other
 }
@@ -95,8 +95,7 @@ impl Format {
         }
     }
 
-    /// Returns the content of an object before its compression. The number says how many of its first
-    /// bytes are the same in a replay, wherever that ends the object.
+    /// Returns the uncompressed object, and the length of the prefix that any replay reproduces.
     pub(super) fn finish(&mut self, schema: &Option<SchemaRef>, records: Content) -> Result<(Content, usize)> {
         let Kind::Avro(format) = &mut self.kind else { return Ok((records, COMPARED_BYTES)) };
         let codec = format.codec;

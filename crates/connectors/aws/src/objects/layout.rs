@@ -1,7 +1,7 @@
 //! Names the folder of each record, and the objects in it:
 //! `TOPICS.DIR/TOPIC/FOLDER/TOPIC+PARTITION+OFFSET.EXTENSION`.
 //!
-//! Invariant: text from a record is always one whole segment of a name, or a part of one.
+//! Invariant: text from a record never spans more than one path segment.
 
 use std::fmt::Write;
 
@@ -12,7 +12,7 @@ use ottla_connector_kit::bad_records::{misshapen, missing_field};
 use ottla_connector_kit::keys::{Checked, problem};
 use ottla_java::time::{DateTimeFormatter, Temporal, ZoneId};
 
-/// What file systems allow.
+/// The usual file name limit of file systems.
 const MAX_SEGMENT_BYTES: usize = 255;
 /// S3 allows 1,024 bytes, of which the last segment may take 300.
 const MAX_FOLDER_BYTES: usize = 700;
@@ -40,7 +40,6 @@ pub(super) struct Layout {
     extension: String,
 }
 
-/// Returns the name of a class without its package.
 pub(super) fn simple_name(class: &str) -> &str {
     class.rsplit(['.', '$']).next().unwrap_or(class)
 }
@@ -173,7 +172,7 @@ impl Layout {
         next_day_ms.filter(|_| interval_ms <= 24 * HOUR_MS).map_or(next_ms, |next_day_ms| next_ms.min(next_day_ms))
     }
 
-    /// The topic in the name is the one that was read, because no other one has these offsets.
+    /// Uses the original topic name, because the offsets belong to that topic.
     pub(super) fn name(&self, folder: &str, partition: &TopicPartition, offset: i64) -> String {
         let Layout { delimiter, offset_digits, extension, .. } = self;
         format!("{folder}/{}{delimiter}{}{delimiter}{offset:0offset_digits$}{extension}", segment(&partition.topic), partition.partition)

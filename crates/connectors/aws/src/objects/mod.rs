@@ -1,4 +1,4 @@
-//! The sink that cuts each partition into objects, with the keys of Confluent's S3 sink.
+//! The sink that writes each partition as a series of objects, configured like Confluent's S3 sink.
 
 mod avro;
 mod format;
@@ -46,7 +46,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     text("topics.dir", "The folder of all topics.").default("topics"),
     text("file.delim", "The text between the topic, the partition and the offset in a name.").default("+"),
     number("filename.offset.zero.pad.width", "10", 0, "The digits of the offset in a name.").between(0, 19),
-    choice("behavior.on.null.values", &["fail", "ignore"], "What a record without a value does."),
+    choice("behavior.on.null.values", &["fail", "ignore"], "How to handle a record with a null value."),
     flag("enable.conditional.writes", "true", "Whether the task fails before it replaces an object that holds other records."),
     lacking("directory.delim", "/", "folders are separated by slashes"),
     lacking("schema.compatibility", "NONE", "records are not projected to another schema; a new schema begins new objects"),
@@ -55,7 +55,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     lacking("store.kafka.headers", "false", "only values are stored"),
 ];
 
-/// The function makes the store, without reaching it yet.
+/// Holds a function that creates the store without connecting to it.
 pub(crate) struct ObjectSink(pub(crate) fn(&Config, Context) -> Checked<Box<dyn Store>>);
 
 impl ObjectSink {

@@ -14,7 +14,6 @@ use super::store::Content;
 
 #[derive(Default)]
 pub(super) struct Spool {
-    /// Each object, by its folder.
     objects: BTreeMap<String, Object>,
     file: Option<Arc<File>>,
     file_bytes: u64,

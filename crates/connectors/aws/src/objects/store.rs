@@ -1,4 +1,4 @@
-//! Where objects go.
+//! The storage backend of the object sink.
 
 use std::io::{self, Read};
 use std::path::PathBuf;
@@ -13,25 +13,25 @@ pub(crate) type Content = Box<dyn Read + Send>;
 /// A name consists of segments between slashes, none of which is empty, `.` or `..`.
 #[async_trait]
 pub(crate) trait Store: Send + Sync {
-    /// Returns what a message calls an object.
+    /// Returns an object's name for use in messages.
     fn describe(&self, name: &str) -> String;
 
-    /// Returns the directory for records that wait, and do not fit into memory.
+    /// Returns the directory to which buffered records spill.
     fn scratch(&self) -> PathBuf {
         std::env::temp_dir()
     }
 
-    /// Finds a wrong address or login before the first record arrives. It changes nothing.
+    /// Verifies the address and credentials, without writing anything.
     async fn check(&mut self) -> Result<()>;
 
     /// Returns the first bytes of an object, or none if it does not exist.
     async fn beginning(&mut self, name: &str, bytes: usize) -> Result<Bytes>;
 
-    /// Makes or replaces an object, durably and as a whole.
+    /// Creates or replaces an object, atomically and durably.
     async fn write(&mut self, name: &str, content: Content) -> Result<()>;
 }
 
-/// Runs work with files away from the task's thread.
+/// Runs file I/O on a blocking thread.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(ConnectError::failed)?.map_err(ConnectError::failed)
 }

@@ -1,8 +1,7 @@
-//! Collects the records of each partition, and writes all its open objects when a rule says so.
+//! Buffers each partition's records, and writes all its open objects when a rotation rule fires.
 //!
-//! Invariant: a partition's offset is committed only at such a cut. A replay therefore begins at a
-//! cut. If the rules depend on the records alone, it makes the same cuts and the same names again,
-//! and replaces each object by an equal one.
+//! Invariant: offsets are committed only at a rotation, so a replay starts at one. If the rules
+//! depend only on the records, the replay rewrites identical objects under the same names.
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
@@ -24,12 +23,12 @@ use super::store::{Content, Store, blocking};
 
 /// The memory of all open objects of a task. What exceeds it goes to temporary files.
 const MAX_MEMORY_BYTES: usize = 16 << 20;
-/// A partition is cut at this size, which keeps an upload far below S3's 10,000 parts.
+/// Forces a rotation at this size, to stay far below S3's limit of 10,000 parts.
 const MAX_OPEN_BYTES: u64 = 4 << 30;
-/// A partition is cut before it has more open objects than this, unless the config says otherwise.
+/// The default number of open objects in a partition that forces a rotation.
 const MAX_OPEN_OBJECTS: usize = 1000;
 
-/// The records of a partition since its last cut.
+/// The records of a partition since its last rotation.
 struct Open {
     spool: Spool,
     first_offset: i64,
@@ -38,11 +37,11 @@ struct Open {
     bytes: u64,
     schema: Option<SchemaRef>,
     first_time_ms: i64,
-    /// When the clock cuts the partition.
+    /// When the scheduled rotation is due.
     due_ms: i64,
 }
 
-/// What a `put` that ran out of time has done in a partition. The worker brings those records again.
+/// A timed-out `put`'s progress in a partition. The worker redelivers those records.
 #[derive(Default)]
 struct Ahead {
     last_offset: i64,
@@ -97,7 +96,7 @@ impl ObjectTask {
         }
     }
 
-    /// An error of the kind `Data` has changed nothing. `bytes` is a buffer.
+    /// Buffers a record. A `Data` error leaves the state unchanged. `bytes` is scratch space.
     async fn add(&mut self, given: &SinkRecord, now_ms: i64, bytes: &mut Vec<u8>) -> Result<()> {
         let (data, partition, offset) = (&given.record.value, &*given.origin.partition, given.origin.offset);
         if data.value.is_null() {
@@ -138,7 +137,7 @@ impl ObjectTask {
         Ok(())
     }
 
-    /// Notes that these records are done, because adding one again would move the cuts.
+    /// Marks records as handled, because adding one twice would shift the object boundaries.
     fn note_ahead(&mut self, done: &[SinkRecord], rejections: Vec<Rejection>) {
         for SinkRecord { origin, .. } in done {
             let ahead = self.ahead.entry(TopicPartition::clone(&origin.partition)).or_default();
@@ -150,7 +149,7 @@ impl ObjectTask {
         }
     }
 
-    /// Frees the memory of the partition that has most.
+    /// Spills the partition that uses the most memory.
     async fn spill(&mut self) -> Result<()> {
         let open = self.open.values_mut().max_by_key(|open| open.spool.memory_bytes()).expect("the memory is that of open partitions");
         let (mut spool, directory) = (std::mem::take(&mut open.spool), self.store.scratch());
@@ -180,7 +179,7 @@ impl ObjectTask {
         if !stored.is_empty() {
             let existing = self.format.decompressed(Box::new(Cursor::new(stored)));
             let (mut old, mut new) = (Vec::new(), Vec::new());
-            // The beginning of a compressed object ends with an error, after the bytes that it has.
+            // Decompressing a truncated object fails, but only after yielding the available bytes.
             let _ = existing.take(compared as u64).read_to_end(&mut old);
             (new, content) = blocking(move || content.by_ref().take(compared as u64).read_to_end(&mut new).map(|_| (new, content))).await?;
             if old.is_empty() || !(old.starts_with(&new) || new.starts_with(&old)) {
@@ -205,7 +204,7 @@ impl SinkTask for ObjectTask {
         due.shared_sort();
         for (_, partition) in &due {
             self.cut(partition).await?;
-            // A schedule makes all partitions due at once. The next call cuts the others.
+            // A schedule makes all partitions due at once. The next call rotates the rest.
             if began.elapsed() >= self.time_slice {
                 break;
             }
@@ -220,7 +219,7 @@ impl SinkTask for ObjectTask {
             if self.stops.holds(record) {
                 continue;
             }
-            // The records of one poll may make hundreds of cuts. The worker polls before it tries again.
+            // One poll may cause hundreds of rotations. Let the worker poll, and then retry.
             if self.cuts > cuts_before && began.elapsed() >= self.time_slice {
                 self.note_ahead(&records[..index], rejections);
                 let count = records.len();
@@ -244,7 +243,7 @@ impl SinkTask for ObjectTask {
 
     async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
         self.stops.limit(&mut current);
-        // Where the task is ahead, the worker's offset may lie inside an object that is stored.
+        // After a partial `put`, the worker's offset may lie inside an already stored object.
         current.retain(|partition, _| !self.ahead.contains_key(partition));
         for (partition, open) in &self.open {
             if let Some(offset) = current.get_mut(partition) {

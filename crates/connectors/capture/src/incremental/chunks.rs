@@ -1,5 +1,4 @@
-//! Takes turns with the stream: begins a read, and sends its rows once the stream has passed its
-//! mark.
+//! Interleaves chunk reads with streaming. A chunk is emitted once the stream passes its mark.
 //!
 //! The stream never waits for a query. An error fails one snapshot at most, and never the task.
 
@@ -21,15 +20,15 @@ use crate::table::Table;
 use crate::window::Spoiled;
 
 const CHUNK_SIZE: &str = "incremental.snapshot.chunk.size";
-/// The time between two looks for requests and signals.
+/// The poll interval for snapshot requests and signals.
 const LOOK: Duration = Duration::from_millis(200);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
-/// How long a snapshot may stand still before the status says why.
+/// How long a snapshot may stall before the status shows the reason.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How often a chunk is read while the changes of its table cannot be matched with its rows.
+/// The maximum reads of a chunk whose rows cannot be matched with concurrent changes.
 const ATTEMPTS: u32 = 30;
 
-/// A connector's stream, between two transactions.
+/// A connector's change stream, as seen between two transactions.
 pub trait Log {
     type Reader: Reader;
 
@@ -42,7 +41,7 @@ pub trait Log {
 
     fn events(&mut self) -> &mut Events;
 
-    /// Gives rows the values that the stream would. `columns` are the places of their cells.
+    /// Converts rows as the stream would. `columns` holds the column index of each cell.
     fn convert(
         &mut self,
         table: &TableId,
@@ -55,34 +54,33 @@ pub trait Log {
 pub struct Converted {
     pub table: Table,
     pub rows: Vec<Vec<Value>>,
-    /// The `source` of their events.
+    /// The `source` field of the rows' events.
     pub source: Value,
 }
 
 pub struct Chunks<R: Reader> {
     snapshots: Snapshots,
-    /// The reader, while it has nothing to do.
+    /// The reader, while it is idle.
     reader: Option<R>,
     stage: Stage<R>,
     turn: Option<Turn>,
     has_checked_signal_table: bool,
     next_look: Instant,
-    /// When the stage has begun.
+    /// When the current stage began.
     since: Instant,
-    /// The failures since the last success, and when the next try may begin.
+    /// The failures since the last success, and when the next attempt may begin.
     failures: u32,
     not_before: Instant,
 }
 
 enum Stage<R: Reader> {
     Idle,
-    /// It has the ids of the orders for which the tables are looked up.
+    /// Looking up the tables for the commands with these ids.
     Listing(Vec<String>, Background<(R, Vec<Readable>)>),
     Reading(Background<(R, Read<R>)>),
     Waiting(Read<R>),
 }
 
-/// What is known of the table that is being read.
 struct Turn {
     job: Job,
     table: TableId,
@@ -92,7 +90,7 @@ struct Turn {
     unmatched: u32,
 }
 
-/// A query that ends when it is dropped.
+/// A background query, cancelled on drop.
 struct Background<T> {
     result: oneshot::Receiver<Result<T>>,
     task: AbortHandle,
@@ -126,8 +124,7 @@ impl<R: Reader> Chunks<R> {
         Chunks { snapshots, reader, stage, turn, has_checked_signal_table, next_look: now, since: now, failures: 0, not_before: now }
     }
 
-    /// Returns whether [`Chunks::step`] has something to do. It is cheap enough for each
-    /// transaction.
+    /// Returns whether [`Chunks::step`] has work. Cheap enough to call per transaction.
     pub fn is_due(&self, now: Instant, has_passed: impl FnOnce(&R::Mark) -> bool) -> bool {
         now >= self.next_look
             || match &self.stage {
@@ -147,7 +144,7 @@ impl<R: Reader> Chunks<R> {
 
     /// Appends the records of a chunk, if one is ready. They must be in the next batch.
     pub fn step(&mut self, log: &mut impl Log<Reader = R>, now: Instant, out: &mut Vec<Record>) {
-        // While the worker takes no batch, as in a pause, the snapshot is not to blame.
+        // Time in which the worker does not poll, as when paused, is not a snapshot stall.
         if let Some(turn) = self.turn.as_mut().filter(|_| now > self.next_look + PATIENCE / 4) {
             turn.last_progress = now;
         }
@@ -157,7 +154,7 @@ impl<R: Reader> Chunks<R> {
         self.collect(log, now);
         match std::mem::replace(&mut self.stage, Stage::Idle) {
             Stage::Waiting(read) if log.has_passed(&read.mark) => self.finish(read, log, now, out),
-            // An order should not wait for a stream that lags, and such a read is cheap to repeat.
+            // A new command should not wait for a lagging stream, and this read is cheap to repeat.
             Stage::Waiting(Read { found: Found::Definition(_), .. }) if !self.snapshots.orders().is_empty() => {}
             stage @ Stage::Waiting(_) => {
                 self.stage = stage;
@@ -172,7 +169,7 @@ impl<R: Reader> Chunks<R> {
         }
     }
 
-    /// Follows the queue, which a signal may have changed.
+    /// Switches to the queue's current job, which a signal may have changed.
     fn take_turn(&mut self, log: &mut impl Log<Reader = R>, now: Instant) {
         let current = self.snapshots.current().and_then(|job| Some((job.table()?, job)));
         match (&mut self.turn, current) {
@@ -253,7 +250,7 @@ impl<R: Reader> Chunks<R> {
         };
         self.stage = Stage::Idle;
         match &mut self.turn {
-            // Fewer rows may get past a lock or a time limit.
+            // A smaller chunk may avoid the lock or the timeout.
             Some(turn) => turn.room = turn.room.min(self.snapshots.config().count(CHUNK_SIZE)).div_ceil(2),
             None if self.failures == ATTEMPTS / 3 => self.snapshots.warn(&format!("cannot look up the tables for a snapshot yet: {error}")),
             None => {}
@@ -306,7 +303,7 @@ impl<R: Reader> Chunks<R> {
         let Converted { table, rows, source } = log.convert(&turn.table, described, &plan.columns, chunk.rows)?;
         let rows = window.sift(rows);
         if self.snapshots.advance(&turn.job.id, rows.len(), chunk.cursor) {
-            // Converters keep what they have made of a schema by its address.
+            // Reuse equal schemas, because converters cache by schema pointer.
             let is_same = table.envelope == plan.table.envelope && table.key_schema == plan.table.key_schema;
             let (table, events) = (if is_same { &*plan.table } else { &table }, log.events());
             rows.into_iter().for_each(|row| events.change(table, Change::Read(row), source.clone(), out));
@@ -337,8 +334,7 @@ impl<R: Reader> Chunks<R> {
     }
 
     fn retry(&mut self, log: &mut impl Log<Reader = R>, now: Instant, reason: &str) {
-        // The first failure is usually that of a session which the server has ended while it was
-        // idle.
+        // Retry the first failure at once: usually the server has closed an idle session.
         self.not_before = now + (Duration::from_millis(10) * ((1 << self.failures.min(10)) - 1)).min(LONGEST_BACKOFF);
         (self.next_look, self.failures) = (self.next_look.min(self.not_before), self.failures + 1);
         self.stands_still(log, now, reason);
@@ -346,7 +342,7 @@ impl<R: Reader> Chunks<R> {
 
     fn stands_still(&self, log: &mut impl Log<Reader = R>, now: Instant, reason: &str) {
         if let Some(turn) = self.turn.as_ref().filter(|turn| now.saturating_duration_since(turn.last_progress) >= PATIENCE) {
-            log.events().warn_once(&format!("the snapshot of {} stands still: {reason}", turn.table));
+            log.events().warn_once(&format!("the snapshot of {} is stalled: {reason}", turn.table));
         }
     }
 

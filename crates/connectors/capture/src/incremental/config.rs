@@ -12,7 +12,7 @@ use crate::filter::signal_table;
 pub(crate) const CONSUMER: &str = "signal.consumer.";
 const CHANNELS: &str = "signal.enabled.channels";
 const TABLE: &str = "signal.data.collection";
-const WRITES_NOTHING: &str = "Any value is right: a snapshot writes nothing to the database.";
+const WRITES_NOTHING: &str = "Has no effect: a snapshot writes nothing to the database.";
 
 const fn secret(name: &'static str) -> ConfigKey {
     ConfigKey::new(name, Password, "A secret of the consumer of signals.")
@@ -21,14 +21,14 @@ const fn secret(name: &'static str) -> ConfigKey {
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new(TABLE, Text, "The qualified name of the table of signals, which is then captured too."),
     ConfigKey::new(CHANNELS, List, "Where signals come from: source, which is that table, and kafka.").default("source"),
-    ConfigKey::new("signal.poll.interval.ms", Long, "An upper limit that always holds: signals are taken as they come.")
+    ConfigKey::new("signal.poll.interval.ms", Long, "Has no effect: signals are handled as they arrive.")
         .default("5000")
         .at_least(1),
     ConfigKey::new("signal.kafka.topic", Text, "The topic of signals. The default is PREFIX-signal."),
     ConfigKey::new("signal.kafka.bootstrap.servers", Text, "That topic's cluster. The default is the worker's."),
     ConfigKey::new("signal.kafka.groupId", Text, "The group whose committed offsets say where the first task begins to read signals.")
         .default("kafka-signal"),
-    ConfigKey::new("signal.kafka.poll.timeout.ms", Int, "Any limit is right: the stream never waits for signals.").default("0").at_least(0),
+    ConfigKey::new("signal.kafka.poll.timeout.ms", Int, "Has no effect: the stream never waits for signals.").default("0").at_least(0),
     secret("signal.consumer.sasl.jaas.config"),
     secret("signal.consumer.ssl.key.password"),
     secret("signal.consumer.ssl.keystore.key"),
@@ -37,7 +37,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("incremental.snapshot.chunk.size", Int, "The most rows in one query of an incremental snapshot.")
         .default("1024")
         .at_least(1),
-    ConfigKey::new("incremental.snapshot.allow.schema.changes", Boolean, "Any value is right: a table may always change.").default("false"),
+    ConfigKey::new("incremental.snapshot.allow.schema.changes", Boolean, "Has no effect: schema changes are always allowed.").default("false"),
     ConfigKey::new("incremental.snapshot.watermarking.strategy", Text, WRITES_NOTHING).default("insert_insert").check(|word| {
         match ["insert_insert", "insert_delete"].iter().any(|known| known.eq_ignore_ascii_case(word)) {
             true => Ok(()),

@@ -1,10 +1,9 @@
 //! Incremental snapshots: reads a table again, in chunks by key, while the stream goes on.
 //! `docs/connect/connectors/snapshots.md` is the manual.
 //!
-//! Requests and `signals` (also from a `topic`) fill the `queue`, which travels in the offset.
-//! `snapshots` shares it between the worker's `task` and the stream. `chunks` takes turns with the
-//! stream, and has a database's [`Reader`] `read` by a `plan` in the background. Meanwhile the
-//! events' `window` sees the changes.
+//! Requests and `signals` (also from a `topic`) fill the `queue`, which is stored in the offset.
+//! `snapshots` shares it between the worker's `task` and the stream. `chunks` has a [`Reader`]
+//! `read` by a `plan` in the background, while the `window` tracks concurrent changes.
 //!
 //! # Why it needs no watermark
 //!

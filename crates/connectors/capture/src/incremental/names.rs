@@ -11,7 +11,6 @@ use crate::filter::{TableId, unquoted};
 
 const SHOWN_NAMES: usize = 20;
 
-/// A captured table.
 pub struct Readable {
     pub id: TableId,
     /// The tables under whose names its changes come: itself, its partitions, or their root.
@@ -40,7 +39,7 @@ impl Name {
     }
 }
 
-/// The jobs of an order, and what cannot be read with the reason.
+/// The jobs that a snapshot command resolves to, and the unreadable tables with reasons.
 #[derive(Default)]
 pub(super) struct Resolved {
     pub(super) jobs: Vec<Job>,

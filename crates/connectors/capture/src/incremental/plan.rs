@@ -1,4 +1,4 @@
-//! Chooses the order in which a table is read, and the columns that tell its rows apart.
+//! Chooses the sort order for reading a table, and the columns that identify its rows.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use ottla_connect_api::{ConnectError, Result};
 
 use crate::table::Table;
 
-/// What the server says about a table. A place is that of a column, also in the [`Table`].
+/// A table's definition on the server. Column indexes match those of the [`Table`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Definition {
     pub columns: Vec<SortColumn>,
@@ -14,14 +14,14 @@ pub struct Definition {
     pub key: Vec<usize>,
     /// The columns that the log has for each changed row, if they are unique.
     pub identity: Vec<usize>,
-    /// It changes with each migration that the stream does not report.
+    /// A version stamp that changes with each schema change that the stream does not report.
     pub stamp: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SortColumn {
     pub name: String,
-    /// Whatever decides its order, such as its type and its collation.
+    /// Everything that affects the column's sort order, such as its type and collation.
     pub sorting: String,
     pub is_required: bool,
     /// Whether it has a unique index of its own.
@@ -31,9 +31,9 @@ pub struct SortColumn {
 pub(super) struct Plan {
     pub(super) definition: Definition,
     pub(super) table: Arc<Table>,
-    /// The columns that events have. The user may have no right to the others.
+    /// The columns included in events. The user may not be permitted to read the others.
     pub(super) columns: Vec<usize>,
-    /// Without any column, the table is read in one piece.
+    /// The sort columns. If empty, the table is read in a single query.
     pub(super) order: Vec<usize>,
     /// Whether an index makes sure that no two rows are equal in that order.
     pub(super) is_unique: bool,
@@ -47,15 +47,14 @@ impl Plan {
             let columns = || definition.columns.iter();
             let place = columns().position(|it| it.name == name).or_else(|| columns().position(|it| it.name.eq_ignore_ascii_case(name)));
             let place = place.ok_or_else(|| ConnectError::failed(format!("the surrogate-key {name} is not a column of {}", table.id)))?;
-            // The key follows it, or a chunk could end between two rows that have the same value.
+            // Break ties by key, or a chunk could end between two rows with the same value.
             order.retain(|&column| column != place && !definition.columns[place].is_unique);
             order.insert(0, place);
             is_unique |= definition.columns[place].is_unique;
         } else if order.is_empty() {
             order = table.key_columns.clone();
         }
-        // Rows may share the key that `message.key.columns` gives them, so the table's own comes
-        // first.
+        // Prefer the table's own key, because `message.key.columns` need not be unique.
         let checked = if definition.key.is_empty() { &order } else { &table.key_columns };
         let is_in_events = |columns: &&Vec<usize>| !columns.is_empty() && columns.iter().all(|&column| table.needs(column));
         let identity = [&definition.identity, &table.key_columns, checked].into_iter().find(is_in_events).cloned().unwrap_or_default();
@@ -63,7 +62,7 @@ impl Plan {
         Ok(Plan { definition, table: Arc::new(table), columns, order, is_unique, identity })
     }
 
-    /// Returns what a cursor's keys depend on.
+    /// Describes the sort order, to detect when a stored cursor is no longer valid.
     pub(super) fn order_text(&self) -> String {
         self.in_order().map(|column| format!("{} {}", column.name, column.sorting)).collect::<Vec<_>>().join(", ")
     }

@@ -1,4 +1,4 @@
-//! The tables that wait to be read, how far the first has come, and the form of this in an offset.
+//! The queue of pending table snapshots with their progress, and its encoding in the offset.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use serde_json::Value as Json;
 
 use crate::filter::TableId;
 
-/// The offset's key. Its value is JSON in a text, because an offset's values are flat.
+/// The queue's key in the offset. Its value is a JSON string, because offsets must be flat.
 const OFFSET_KEY: &str = "incremental_snapshots";
 const DEBEZIUMS_KEY: &str = "incremental_snapshot_collections";
 /// The offset has to fit into a record, also with its quotation marks escaped.
 const MAX_BYTES: usize = 400_000;
 
-/// The values by which a row is sorted, each in a text from which its database's reader makes SQL.
+/// A row's sort key, as strings that the database's reader turns into SQL.
 pub type Key = Vec<String>;
 
 /// The next offset in each partition of the topic of signals.
@@ -26,11 +26,11 @@ pub(super) type Positions = BTreeMap<i32, i64>;
 pub(super) struct Queue {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) orders: Vec<Order>,
-    /// One that is done stays until the worker knows that, or a new task would begin it again.
+    /// A finished job stays until the worker knows of it, or a new task would restart it.
     pub(super) jobs: Vec<Job>,
     #[serde(rename = "paused")]
     pub(super) is_paused: bool,
-    /// The signals that it has taken, until the offset of their topic is stored too.
+    /// The consumed signal positions, kept until the signal topic's own offset is stored.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) signals: Positions,
 }
@@ -44,7 +44,7 @@ pub(super) struct Order {
     pub(super) is_signal: bool,
     pub(super) conditions: Vec<Condition>,
     pub(super) surrogate_key: Option<String>,
-    /// The names in the signals that have stopped snapshots since.
+    /// The table names in stop signals received after this command.
     pub(super) stopped: Vec<String>,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct Condition {
 pub(super) struct Job {
     pub(super) id: String,
     pub(super) name: String,
-    /// The namespaces and names of the tables that are left, as a partitioned one may have several.
+    /// The remaining (namespace, name) pairs. A partitioned table may have several.
     pub(super) parts: Vec<(String, String)>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<String>,
@@ -71,10 +71,10 @@ pub(super) struct Job {
     pub(super) cursor: Option<Cursor>,
 }
 
-/// How far the first part has been read.
+/// The read position in a job's current table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Cursor {
-    /// The columns with their types and collations. In any other order the keys mean nothing.
+    /// The sort columns with types and collations. The keys are valid only for this order.
     pub(super) order: String,
     pub(super) after: Key,
     /// The greatest key at the beginning. Later rows come through the stream.
@@ -111,7 +111,7 @@ impl Queue {
         }
     }
 
-    /// Debezium's keys are serialized Java objects, so its first table begins again.
+    /// Debezium's cursor is a serialized Java object, so its current table starts over.
     fn of_debezium(text: &str) -> Option<Queue> {
         let mut queue = Queue::default();
         for (number, entry) in serde_json::from_str::<Vec<JsonMap>>(text).ok()?.iter().enumerate() {
@@ -144,7 +144,7 @@ impl Queue {
 
     pub(super) fn check_size(&self) -> Result<(), String> {
         match self.text().len() > MAX_BYTES {
-            true => Err("too many tables wait for their snapshots: ask for fewer at a time".to_owned()),
+            true => Err("too many table snapshots are pending: request fewer at a time".to_owned()),
             false => Ok(()),
         }
     }
@@ -157,7 +157,6 @@ impl Queue {
         !self.orders.is_empty() || self.jobs.iter().any(|job| !job.is_done())
     }
 
-    /// Returns the job whose turn it is.
     pub(super) fn current(&mut self) -> Option<&mut Job> {
         self.jobs.iter_mut().find(|job| !job.is_done()).filter(|_| !self.is_paused)
     }

@@ -1,4 +1,4 @@
-//! One read of a table, which runs beside the stream, and what it needs of a database.
+//! Reads one chunk concurrently with the stream, and defines the database interface for that.
 
 use std::sync::Arc;
 
@@ -11,20 +11,20 @@ use crate::filter::TableId;
 
 /// A chunk ends with the row that takes it beyond this size.
 const CHUNK_BYTES: usize = 4 << 20;
-/// What a row and each of its values take besides their bytes.
+/// The memory overhead per row and per value.
 const ROW_BYTES: usize = 128;
 const CELL_BYTES: usize = 16;
-/// The most rows of a table without a key.
+/// The maximum number of rows in a table without a key.
 const PIECE_ROWS: usize = 10_000;
 
-/// A session of its own with the database. It only reads, and it is dropped after an error.
+/// A dedicated read-only database session. It is dropped after an error.
 #[async_trait]
 pub trait Reader: Send + 'static {
-    /// What the stream had sent when the window opened.
+    /// The stream's progress when the window opened. Queries must see at least this much.
     type Floor: Send + 'static;
-    /// A place in the log.
+    /// A log position.
     type Mark: Send + 'static;
-    /// What the stream needs to convert the rows.
+    /// The table metadata that the stream needs to convert the rows.
     type Described: Send + 'static;
     type Row: Send + 'static;
 
@@ -36,7 +36,6 @@ pub trait Reader: Send + 'static {
     /// Returns whether a row of the open table has null in one of these columns.
     async fn has_nulls(&mut self, columns: &[usize]) -> Result<bool>;
 
-    /// Returns whether two rows are equal in all these columns.
     async fn has_twins(&mut self, columns: &[usize]) -> Result<bool>;
 
     /// Returns the greatest key in this order, unless the table is empty.
@@ -44,25 +43,24 @@ pub trait Reader: Send + 'static {
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<Piece<Self::Row>>;
 
-    /// Lets the table go, and returns a place after all commits that its queries have seen.
+    /// Releases the table, and returns a log position after all commits that its queries saw.
     async fn mark(&mut self) -> Result<Self::Mark>;
 
     async fn close(self);
 }
 
-/// A query for a chunk. Columns are given by their places.
+/// A query for a chunk. Columns are given by index.
 pub struct Scan<'a> {
     pub columns: &'a [usize],
     pub order: &'a [usize],
-    /// The rows are those above `after`, up to and with `last`.
+    /// The key range: `after` is exclusive and `last` is inclusive.
     pub after: Option<&'a Key>,
     pub last: Option<&'a Key>,
-    /// SQL of the user's.
+    /// A user-supplied SQL filter.
     pub condition: Option<&'a str>,
     pub limit: usize,
 }
 
-/// The rows of a chunk.
 pub struct Piece<Row> {
     pub rows: Vec<Row>,
     /// The key of the last row. The reader sets it.
@@ -78,7 +76,7 @@ impl<Row> Default for Piece<Row> {
 }
 
 impl<Row> Piece<Row> {
-    /// Takes a row, or returns false if it is full. The reader then gives up the rest of its query.
+    /// Adds a row. Returns false if the chunk is full, and the reader then abandons the query.
     pub fn push(&mut self, row: Row, cells: usize, bytes: usize) -> bool {
         self.is_cut = self.bytes >= CHUNK_BYTES;
         if !self.is_cut {
@@ -88,7 +86,7 @@ impl<Row> Piece<Row> {
         !self.is_cut
     }
 
-    /// Returns how many such rows a chunk has room for.
+    /// Estimates how many rows of this size fit in a chunk.
     fn room(&self) -> usize {
         (CHUNK_BYTES / (self.bytes / self.rows.len().max(1)).max(1)).max(1)
     }
@@ -108,7 +106,7 @@ pub(super) enum Found<Row> {
 
 pub(super) struct Chunk<Row> {
     pub(super) rows: Vec<Row>,
-    /// The table's last chunk has none.
+    /// `None` for the table's last chunk.
     pub(super) cursor: Option<Cursor>,
     /// How many rows the next query should ask for at most.
     pub(super) room: usize,
@@ -163,8 +161,8 @@ async fn next<R: Reader>(reader: &mut R, job: &Job, plan: &Plan, limit: usize) -
     Ok(Chunk { rows: piece.rows, cursor: has_more.then_some(Cursor { order, after: piece.key, last }), room })
 }
 
-/// A comparison never finds a null, and a chunk that ends between equal rows would lose the second.
-/// Rows that get such values later have their own events.
+/// Rejects a sort key with nulls, which no comparison matches, or duplicates, which a chunk
+/// boundary could lose. Rows that get such values later have their own events.
 async fn check_order<R: Reader>(reader: &mut R, plan: &Plan) -> Result<()> {
     let optional: Vec<usize> = plan.order.iter().copied().filter(|&column| !plan.definition.columns[column].is_required).collect();
     let flaw = if !optional.is_empty() && reader.has_nulls(&optional).await? {

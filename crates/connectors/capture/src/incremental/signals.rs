@@ -1,4 +1,4 @@
-//! Reads Debezium's signals.
+//! Parses Debezium's signals.
 //!
 //! Source: `ExecuteSnapshot`, `StopSnapshot`, `Log`, `SignalRecord`.
 
@@ -8,23 +8,22 @@ use serde_json::Value as Json;
 use super::queue::{Condition, Order};
 use crate::filter::TableId;
 
-/// The queue travels in the offset, which has to fit into a record.
+/// The queue is stored in the offset, which must fit in a record.
 const MAX_BYTES: usize = 64 << 10;
 const FIELDS: [&str; 5] = ["data-collections", "type", "additional-conditions", "additional-condition", "surrogate-key"];
 
-/// A signal as it has come.
 pub(super) struct Signal {
     pub(super) id: String,
-    /// When it was written. With the id, this names its snapshots also if it is read twice.
+    /// The signal's timestamp. With the id, it gives stable snapshot ids if it is read twice.
     pub(super) millis: i64,
     pub(super) action: Result<Action, String>,
 }
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Action {
-    /// The order still lacks its id. The names are those of the fields that mean nothing.
+    /// The command, which has no id yet, and the names of unknown fields.
     Execute(Order, Vec<String>),
-    /// Without a name, it stops all.
+    /// Stops the snapshots of these tables, or all if the list is empty.
     Stop(Vec<String>),
     Pause,
     Resume,
@@ -45,19 +44,19 @@ impl Signal {
         }
         let Value::Struct(row) = event.get("after")? else { return None };
         let millis = source.get("ts_ms").and_then(Value::as_i64).unwrap_or(0);
-        // As in Debezium, the places of the columns count, and not their names.
+        // As in Debezium, columns are matched by position, not by name.
         Some(match row.values() {
             [id, Value::String(kind), data @ (Value::String(_) | Value::Null)] => {
                 Signal { id: id.to_string(), millis, action: json(data.as_str().unwrap_or("").as_bytes()).and_then(|it| action(kind, it)) }
             }
             _ => {
-                let problem = format!("the events of {table} must have three columns, an id and the texts type and data");
+                let problem = format!("the events of {table} must have three columns: an id, and the strings type and data");
                 Signal { id: "?".to_owned(), millis, action: Err(format!("{problem}: check the table and column.include.list")) }
             }
         })
     }
 
-    /// Reads the value of a record in the topic of signals. `place` stands for a missing id.
+    /// Parses a record value from the signal topic. `place` is the fallback id.
     pub(super) fn of_message(bytes: &[u8], place: String, millis: i64) -> Signal {
         let mut message = match json(bytes) {
             Ok(message) => message,
@@ -106,7 +105,7 @@ fn execute(data: &JsonMap) -> Result<Action, String> {
     for entry in list(data, "additional-conditions")? {
         let field = |name| entry.as_object().and_then(|entry| text(entry, name).ok()?);
         let (Some(tables), Some(filter)) = (field("data-collection"), field("filter")) else {
-            return Err("each of its additional-conditions must have the texts data-collection and filter".to_owned());
+            return Err("each of its additional-conditions must have the strings data-collection and filter".to_owned());
         };
         conditions.push(Condition { tables, filter });
     }
@@ -124,7 +123,7 @@ fn check_type(data: &JsonMap) -> Result<(), String> {
 
 fn names(data: &JsonMap) -> Result<Vec<String>, String> {
     let name =
-        |name: &Json| name.as_str().map(|name| name.trim().to_owned()).ok_or_else(|| "its data-collections must be texts".to_owned());
+        |name: &Json| name.as_str().map(|name| name.trim().to_owned()).ok_or_else(|| "its data-collections must be strings".to_owned());
     list(data, "data-collections")?.iter().map(name).collect()
 }
 
@@ -136,12 +135,12 @@ fn list<'a>(data: &'a JsonMap, field: &str) -> Result<&'a [Json], String> {
     }
 }
 
-/// A blank text is none.
+/// Treats a blank string as absent.
 fn text(data: &JsonMap, field: &str) -> Result<Option<String>, String> {
     match data.get(field) {
         None | Some(Json::Null) => Ok(None),
         Some(Json::String(text)) => Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty())),
-        Some(_) => Err(format!("its {field} must be a text")),
+        Some(_) => Err(format!("its {field} must be a string")),
     }
 }
 

@@ -18,13 +18,13 @@ use crate::{Change, Column, Events, Flavor, Snapshot, Source, Table, TableId, co
 const KEYS: u64 = 40;
 const PLACEHOLDER: &str = "unavailable";
 
-/// Each id has a version, and a text that the log lacks unless it has changed.
+/// Maps each id to a version and a string that the log omits unless it changed.
 type Rows = BTreeMap<i64, (i64, String)>;
 
 #[derive(Clone, Copy)]
 enum Entry {
     Insert(i64),
-    /// It says whether the text has changed too.
+    /// The flag is true if the string changed too.
     Update(i64, bool),
     Move(i64, i64),
     Delete(i64),
@@ -35,7 +35,7 @@ enum Entry {
 struct Database {
     random: Random,
     log: Vec<Entry>,
-    /// The table, and the number of its migrations, after each length of the log.
+    /// The table and its migration count at each log position.
     states: Vec<(Rows, usize)>,
     visible: usize,
     /// The request, until its end is reported.
@@ -173,7 +173,7 @@ fn values(id: i64, (version, text): &(i64, String)) -> Vec<Value> {
     vec![id.into(), (*version).into(), text.as_str().into()]
 }
 
-/// What a task has, and a kill takes.
+/// A task's in-memory state, which is lost when it is killed.
 struct Stream {
     world: World,
     snapshots: Snapshots,
@@ -291,8 +291,7 @@ fn copy(topic: &[Record]) -> Rows {
     rows
 }
 
-/// Returns a table whose rows the topic lacks, with changes and a migration that the stream has yet
-/// to read.
+/// Builds a table that is missing from the topic, with unread changes and a migration.
 fn world(seed: u64) -> World {
     let rows = (0..KEYS as i64).map(|id| (id, (0, "old".to_owned()))).collect();
     let request = Some(SnapshotRequest { id: "1".into(), table: "t".into() });
@@ -328,7 +327,7 @@ async fn simulate(seed: u64) {
             }
             1..20 => {
                 (stored, committed) = (stream.offsets(), topic.len());
-                // A kill may come before the task hears of it.
+                // The task may be killed before it is notified.
                 if !random.one_in(10) {
                     stream.snapshots.stored(&stored);
                 }

@@ -1,4 +1,4 @@
-//! The queue as a running task has it: what fills it, and what the worker hears of it.
+//! A task's snapshot queue: accepts requests and signals, and reports progress to the worker.
 
 use std::collections::HashSet;
 use std::sync::{Arc, MutexGuard};
@@ -34,18 +34,18 @@ struct State {
     queue: Queue,
     /// What the last batch has added to its offset.
     entry: Option<(String, Json)>,
-    /// Whether the next batch has to tell more than that one.
+    /// Whether the queue has changed since the last batch.
     has_news: bool,
     /// The snapshots whose end has been reported.
     ended: HashSet<String>,
-    /// The signals that a stored queue has taken. Only those may be stored as read, because a crash
-    /// can come between the writes of two offsets.
+    /// The signal positions covered by a stored queue. Only these may be stored as consumed,
+    /// because a crash can occur between the two offset writes.
     signals_taken: Positions,
     signals_stored: Positions,
 }
 
 impl Snapshots {
-    /// Takes up the snapshots in the stored offsets.
+    /// Resumes the snapshots in the stored offsets.
     pub fn open(config: &Config, context: &Context, offsets: &Offsets) -> Result<Snapshots> {
         let partition = JsonMap::from_iter([("server".to_owned(), config.string("topic.prefix").into())]);
         let mut queue = offsets.get(&partition).map(Queue::from_offset).transpose()?.unwrap_or_default();
@@ -68,8 +68,7 @@ impl Snapshots {
         Ok(snapshots)
     }
 
-    /// Checks what a user's offset says about snapshots. Returns whether it is that of the topic of
-    /// signals, and so none of the connector's business.
+    /// Validates the snapshot state in a user's offset. Returns true for the signal topic's.
     pub fn check_offset(config: &Config, partition: &JsonMap, offset: &JsonMap) -> Result<bool> {
         match *partition == signals_partition(config) {
             true => positions(offset).map(|_| true),
@@ -77,8 +76,8 @@ impl Snapshots {
         }
     }
 
-    /// Obeys the signals among a batch's records, and adds the queue to its offset. The records
-    /// that a new task drops as repeats never come here, so no signal counts twice.
+    /// Applies the signals in a batch, and adds the queue to its offset. Duplicates that a new task
+    /// drops never get here, so no signal is applied twice.
     pub fn attach(&self, batch: &mut SourceBatch) {
         if let Some(table) = &self.0.signal_table {
             for signal in batch.records.iter().filter_map(|record| Signal::of_record(record, table)) {
@@ -100,7 +99,7 @@ impl Snapshots {
         }
     }
 
-    /// Returns whether a batch with an offset is due, also if the stream has not moved.
+    /// Returns whether an offset must be emitted even if the stream has not advanced.
     pub fn has_news(&self) -> bool {
         self.lock().has_news
     }
@@ -125,7 +124,7 @@ impl Snapshots {
         self.0.context.warn(&inert::line(message));
     }
 
-    /// Hears of offsets that the worker has stored.
+    /// Called with the offsets that the worker has stored.
     pub(super) fn stored(&self, offsets: &Offsets) {
         let mut state = self.lock();
         if let Some(queue) = offsets.get(&self.0.partition).and_then(|offset| Queue::from_offset(offset).ok()) {
@@ -172,12 +171,12 @@ impl Snapshots {
         *has_news |= before != (queue.jobs.len(), queue.orders.len());
     }
 
-    /// Returns the ids of the orders that wait for their tables to be looked up.
+    /// Returns the ids of the commands whose tables are not resolved yet.
     pub(super) fn orders(&self) -> Vec<String> {
         self.lock().queue.orders.iter().map(|order| order.id.clone()).collect()
     }
 
-    /// Turns these orders into jobs, or fails them with the reason why the tables are unknown.
+    /// Turns these commands into jobs, or fails them if the table lookup failed.
     pub(super) fn resolve(&self, ids: &[String], captured: Result<&[Readable], &str>) {
         let mut state = self.lock();
         while let Some(place) = state.queue.orders.iter().position(|order| ids.contains(&order.id)) {
@@ -209,8 +208,7 @@ impl Snapshots {
         self.lock().queue.current().cloned()
     }
 
-    /// Notes that a chunk goes out. Without a cursor, it is its table's last. Returns false if a
-    /// signal has ended the job's turn meanwhile.
+    /// Records an emitted chunk (the last has no cursor). False if a signal interrupted the job.
     pub(super) fn advance(&self, id: &str, rows: usize, cursor: Option<Cursor>) -> bool {
         let mut state = self.lock();
         let Some(job) = state.queue.current().filter(|job| job.id == id) else { return false };
@@ -238,13 +236,12 @@ impl Snapshots {
         state.has_news = true;
     }
 
-    /// Returns where the topic of signals goes on.
     pub(super) fn signal_positions(&self) -> Positions {
         let state = self.lock();
         if state.queue.signals.is_empty() { state.signals_stored.clone() } else { state.queue.signals.clone() }
     }
 
-    /// Obeys what a record of the topic says, in one step with the positions after that record.
+    /// Applies a signal from the topic, atomically with the positions after its record.
     pub(super) fn take_message(&self, signal: Option<Signal>, positions: &Positions) {
         let mut state = self.lock();
         if let Some(signal) = signal {
@@ -262,7 +259,7 @@ impl Snapshots {
             Ok(Action::Log(message)) => tracing::info!("signal {}", inert::line(&format!("{id}: {message}"))),
             Ok(Action::Execute(order, unknown)) => {
                 if !unknown.is_empty() {
-                    self.warn(&format!("the signal {id} has fields without a meaning: {}", unknown.join(", ")));
+                    self.warn(&format!("the signal {id} has unknown fields: {}", unknown.join(", ")));
                 }
                 let mut order = Order { id: format!("{millis:013}-signal-{id}"), ..order };
                 // The ids of signals need not be unique.
@@ -287,7 +284,7 @@ impl Snapshots {
         state.has_news = true;
     }
 
-    /// Returns whether it has stopped a snapshot, or may yet.
+    /// Returns whether the signal stopped a snapshot, or may stop an unresolved one.
     fn stop(&self, state: &mut State, signal: &str, names: &[String]) -> bool {
         let patterns: Vec<Name> = names.iter().map(|name| Name::new(name)).collect();
         let is_named = |table: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(table));

@@ -1,4 +1,4 @@
-//! The task as the worker sees it: the connector's own, with all that its snapshots need.
+//! Wraps a connector's source task with support for incremental snapshots.
 
 use std::collections::VecDeque;
 
@@ -10,8 +10,7 @@ use super::snapshots::Snapshots;
 use super::topic;
 
 impl Snapshots {
-    /// Returns the task for the worker. The connector's own must [`attach`](Self::attach) to its
-    /// batches.
+    /// Wraps `task`, which must call [`attach`](Self::attach) on its batches.
     pub fn around(self, task: impl SourceTask + 'static) -> Box<dyn SourceTask> {
         let listener = has_channel(self.config(), "kafka").then(|| tokio::spawn(topic::listen(self.clone())));
         Box::new(Serving { task: Box::new(task), snapshots: self, listener, rest: VecDeque::new() })
@@ -22,7 +21,7 @@ struct Serving {
     task: Box<dyn SourceTask>,
     snapshots: Snapshots,
     listener: Option<JoinHandle<()>>,
-    /// The further parts of a batch that was too large.
+    /// The remaining parts of a batch that was split.
     rest: VecDeque<SourceBatch>,
 }
 
@@ -39,8 +38,7 @@ impl SourceTask for Serving {
             snapshots.resolve(&snapshots.orders(), Err(reason));
         }
         let (mut batch, most) = (self.task.poll().await?, snapshots.config().count("max.batch.size"));
-        // A change has up to three records, which stay with their offset. A chunk may have many
-        // more.
+        // Keep a change's records (up to three) with their offset. Only chunks are split.
         while batch.records.len() > most + 2 {
             let mut part = SourceBatch::default();
             part.records = batch.records.split_off(batch.records.len() - most);

@@ -2,7 +2,7 @@
 //!
 //! Source: `KafkaSignalChannel`.
 //!
-//! Differs: it reads all partitions, and keeps its place among the connector's offsets. Debezium
+//! Differs: it reads all partitions, and keeps its position among the connector's offsets. Debezium
 //! commits it to a group that all connectors share, so one can make another miss a signal.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::config::{CONSUMER, signal_topic};
 use super::signals::Signal;
 use super::snapshots::Snapshots;
 
-/// The wait after a failure, and between two looks for new partitions.
+/// The retry backoff, and the interval for discovering new partitions.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs until its task ends. The stream does not depend on it, so a failure is only reported.
@@ -64,7 +64,7 @@ impl Listener {
             if std::mem::replace(&mut assigned, count) != count {
                 let partitions: Vec<_> = (0..count as i32).map(|number| TopicPartition::new(self.topic.clone(), number)).collect();
                 consumer.assign(partitions.clone());
-                // Any other begins at the group's offset, where Debezium has stopped.
+                // Other partitions start at the group's offset, where Debezium stopped.
                 for (partition, offset) in
                     positions.iter().filter_map(|(number, offset)| Some((partitions.get(*number as usize)?, *offset)))
                 {
@@ -86,8 +86,7 @@ impl Listener {
         if key == Some(prefix.as_bytes()) {
             return Some(Signal::of_message(value, place, record.timestamp.max(0)));
         }
-        // Several connectors may share the topic, so only the first signal of another is worth a
-        // warning.
+        // Connectors may share the topic, so warn only once about signals for another.
         let is_mistake = key.is_none_or(|key| key == self.snapshots.context().connector.as_bytes());
         if is_mistake || !std::mem::replace(&mut self.has_seen_other_key, true) {
             self.snapshots.warn(&format!("the signal {place} has no effect here: this connector's signals have the key {prefix}"));

@@ -1,5 +1,4 @@
-//! `BinaryDataConverter`, which sends a payload of bytes as it is, and leaves all other data, such
-//! as heartbeats, to another converter.
+//! `BinaryDataConverter`, which passes bytes through and delegates other data, such as heartbeats.
 //!
 //! Source: `BinaryDataConverter`.
 

@@ -45,7 +45,7 @@ impl Additional {
     }
 }
 
-/// The places of the columns in the rows of one schema.
+/// The column indexes for one row schema.
 pub(super) struct Layout {
     pub(super) id: usize,
     pub(super) key: Option<usize>,
@@ -78,7 +78,7 @@ impl Columns {
         Ok(Columns { config: config.clone(), additional })
     }
 
-    /// A missing column would strike every row of the table, so it is not an error of the data.
+    /// A missing column affects every row of the table, so it is not a data error.
     pub(super) fn layout(&self, row: &Schema, table: &str) -> Result<Layout> {
         let config = &self.config;
         let find = |column: &str, key: &str| {
@@ -133,7 +133,7 @@ fn is_integer(schema: &Schema) -> bool {
     matches!(schema.ty, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64) && schema.logical().is_none()
 }
 
-/// How a column holds an instant.
+/// The representation of a timestamp column.
 enum Unit {
     PerMilli(i64),
     Text,
@@ -162,7 +162,7 @@ impl Row<'_> {
         &self.fields.schema().fields()[place].name
     }
 
-    /// A null loses its column's default, which a converter would write in its place.
+    /// For a null, drops the column's default, which a converter would otherwise write.
     pub(super) fn data(&self, place: usize) -> Data {
         let (schema, value) = (&self.fields.schema().fields()[place].schema, self.fields.values()[place].clone());
         if value.is_null() && schema.default.is_some() {

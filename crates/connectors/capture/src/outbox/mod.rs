@@ -1,5 +1,4 @@
-//! The outbox pattern: an application inserts its messages into a table, and the capture of that
-//! table sends them to their topics.
+//! The outbox pattern: routes messages inserted into a captured table to their topics.
 
 mod binary;
 mod columns;

@@ -2,7 +2,7 @@
 //!
 //! Source: `JsonSchemaData`.
 //!
-//! Differs: the items of an array get one schema that holds them all. Debezium refuses `[1, 2.5]`,
+//! Differs: the items of an array get one schema that holds them all. Debezium rejects `[1, 2.5]`,
 //! and drops the inner fields that only some items have. An array may be the whole payload.
 
 use std::collections::{BTreeSet, HashSet};
@@ -24,7 +24,7 @@ const DIALECT: Dialect = Dialect { max_depth: 50, ..Dialect::STANDARD };
 /// Why a payload cannot be expanded. It completes a sentence that begins with "because".
 pub(super) type Refusal = &'static str;
 
-/// What an expanded payload lacks of its text.
+/// Information lost when a JSON payload is expanded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Loss {
     Digits,
@@ -32,7 +32,7 @@ pub(super) enum Loss {
     EmptyArray,
 }
 
-/// The type that holds all values seen at one place of a document.
+/// The inferred type of all values at one path of a document.
 #[derive(Default)]
 enum Shape<'a> {
     /// The items of an empty array.
@@ -126,11 +126,10 @@ impl Expander {
     }
 }
 
-/// The work on one payload.
 struct Expansion {
     rules: Rules,
-    /// The fields, and the bytes of names, that it may still make. Both can grow with the square of
-    /// the text: a struct's name repeats its path, and each item has the fields of all the others.
+    /// The remaining budget of fields and name bytes. Both can grow quadratically: a struct's name
+    /// repeats its path, and each array item gets the fields of all the others.
     budget: usize,
     losses: BTreeSet<Loss>,
 }
@@ -210,7 +209,7 @@ impl Expansion {
         })
     }
 
-    /// A number is unchanged if the double's shortest text, which converters write, has its value.
+    /// The conversion is lossless if the double's shortest representation has the same value.
     fn double(&mut self, number: &str) -> Result<f64, Refusal> {
         let double =
             number.parse::<f64>().ok().filter(|double| double.is_finite()).ok_or("it has a number beyond the range of a double")?;

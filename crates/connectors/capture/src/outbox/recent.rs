@@ -1,4 +1,4 @@
-//! Lets records with equal schemas share one, because converters recognize a schema by its address.
+//! Interns equal schemas, because converters cache by schema pointer.
 
 use std::collections::VecDeque;
 

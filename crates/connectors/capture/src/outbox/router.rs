@@ -1,4 +1,4 @@
-//! `EventRouter`, which makes a message of each row that is inserted into an outbox table.
+//! `EventRouter`, which turns each row inserted into an outbox table into a message.
 //!
 //! Source: `EventRouterDelegate`, `EventRouterConfigDefinition`.
 //!
@@ -88,10 +88,9 @@ impl Topics {
     }
 }
 
-/// Makes the values of records.
 struct Values {
     expander: Option<Expander>,
-    /// What the user has chosen to lose, which is then no news for the ledger.
+    /// The losses that the config explicitly accepts, which the ledger does not record.
     accepted: Vec<Loss>,
     makes_tombstones: bool,
     envelopes: RecentSchemas,

@@ -68,7 +68,7 @@ fn routed(keys: &str, columns: Vec<(&str, Data)>) -> Result<Record> {
     Ok(router(keys)?.apply(event("c", columns), None)?.unwrap())
 }
 
-/// Returns the value as JSON, and the kinds for the ledger.
+/// Returns the value as JSON, and the kinds of its ledger entries.
 fn expanded(router: &mut EventRouter, payload: &str) -> (String, String) {
     let record = router.apply(event("c", vec![("payload", text(payload))]), None).unwrap().unwrap();
     let entries = router.take_discrepancies();

@@ -1,4 +1,4 @@
-//! The lines of JSON in which the verifiable connectors say what they have done.
+//! The JSON event lines that the verifiable connectors print.
 
 use std::io::Write;
 

@@ -1,4 +1,4 @@
-//! The connectors with which Apache's system tests judge a worker.
+//! The connectors that Apache's system tests use to verify a worker.
 //!
 //! Kafka's releases lack them too, so a worker has them only if [`VARIABLE`] is 1.
 //!

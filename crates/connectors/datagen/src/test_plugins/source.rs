@@ -1,5 +1,4 @@
-//! A source whose tasks count. It prints each number when it sends it, and again when the brokers
-//! have it.
+//! A source of sequence numbers. It prints each when sent, and again when acknowledged.
 //!
 //! Source: `VerifiableSourceConnector`, `VerifiableSourceTask`.
 //!

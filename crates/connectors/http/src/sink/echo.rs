@@ -1,4 +1,4 @@
-//! Takes the secrets of a request out of a response that repeats them.
+//! Redacts request secrets that a response echoes back.
 //!
 //! The body of an error reaches the log, the task's status and the headers of dead letters.
 
@@ -9,12 +9,12 @@ use hyper::header::{ACCEPT, CONTENT_TYPE};
 use ottla_wire::internal::SharedSort;
 use percent_encoding::percent_decode_str;
 
-/// A shorter text is hardly a token, and may be a part of any word.
+/// A shorter string is unlikely to be a token, and could match inside any word.
 const MIN_SECRET_BYTES: usize = 8;
-/// A shorter segment of a path is rather a word, such as `notifications`, than a token.
+/// A shorter path segment is more likely a word, such as `notifications`, than a token.
 const MIN_SEGMENT_BYTES: usize = 16;
 
-/// Returns a text as it was sent, decoded, and as the JSON writers of PHP and Gson escape it.
+/// Returns a string as it was sent, decoded, and as the JSON writers of PHP and Gson escape it.
 fn spellings(sent: &str) -> impl Iterator<Item = String> + use<> {
     let decoded = percent_decode_str(sent).decode_utf8_lossy().into_owned();
     [sent.to_owned(), decoded].into_iter().flat_map(|text| [text.replace('/', r"\/"), text.replace('=', r"\u003d"), text])

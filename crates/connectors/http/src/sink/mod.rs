@@ -61,7 +61,7 @@ struct Endpoint {
 }
 
 impl Endpoint {
-    /// Sends a request. If the server refuses a token, it asks for a new one once.
+    /// Sends a request. If the token is rejected, refreshes it once.
     async fn request(&mut self, url: &str, body: Option<&Bytes>) -> Result<Reply> {
         let Settings { client, method, headers, oauth, .. } = &mut self.settings;
         let mut may_renew = true;
@@ -90,7 +90,7 @@ impl Endpoint {
         match reply.status.as_u16() {
             400 | 409 | 413 | 422 => ConnectError::data(reply.describe(&reply.text())),
             404 | 410 | 414 if self.settings.url.depends_on_record() => ConnectError::data(reply.describe("")),
-            // The bodies of these tend to repeat the path or the login.
+            // Omit these bodies, which tend to echo the path or the credentials.
             300..=405 => reply.error("", self.settings.login_keys),
             _ => reply.error(&reply.text(), self.settings.login_keys),
         }
@@ -141,7 +141,7 @@ impl Receiver for Endpoint {
                 }
             };
             let status = reply.status.as_u16();
-            // A deletion that is repeated finds nothing.
+            // A retried DELETE finds the resource already gone.
             if reply.status.is_success() || (body.is_none() && matches!(status, 404 | 410)) {
                 return Ok(());
             }

@@ -10,7 +10,7 @@ use ottla_connector_kit::keys::{Checked, problem};
 use ottla_connector_kit::url;
 use tokio::time::Instant;
 
-/// The names that a connector gives to the keys on which the originals disagree.
+/// The OAuth config key names, which differ between Confluent's and Aiven's connectors.
 pub(super) struct OauthKeys {
     pub(super) url: &'static str,
     pub(super) mode: &'static str,
@@ -22,7 +22,7 @@ pub(super) struct Oauth {
     headers: HeaderMap,
     form: String,
     property: String,
-    /// The token, and when it is due if the issuer has said so.
+    /// The cached token, and when to refresh it if the issuer gave a lifetime.
     held: Option<(HeaderValue, Option<Instant>)>,
 }
 
@@ -44,7 +44,7 @@ impl Oauth {
         Ok(Oauth { url: url.to_owned(), headers, form: url::form(&fields), property: config.string(keys.property).to_owned(), held: None })
     }
 
-    /// Drops a token that a server has refused.
+    /// Drops a token that a server has rejected.
     pub(super) fn forget(&mut self) {
         self.held = None;
     }

@@ -1,4 +1,4 @@
-//! The keys of Confluent's and of Aiven's HTTP sink, and the settings that both come down to.
+//! Maps the config keys of Confluent's and Aiven's HTTP sinks to common settings.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -36,8 +36,8 @@ const CONFLUENT: &[ConfigKey] = &[
     number("batch.max.size", "1", 1, "The most records in a request."),
     text("batch.key.pattern", "Records share a request only if this text, with its variables, is the same for them."),
     flag("batch.json.as.array", "true", "Whether the JSON of a request is an array."),
-    choice("behavior.on.null.values", &["ignore", "delete", "log", "fail"], "What a record without a value does."),
-    choice("behavior.on.error", &["fail", "log", "ignore"], "What a record does that the server refuses."),
+    choice("behavior.on.null.values", &["ignore", "delete", "log", "fail"], "How to handle a record with a null value."),
+    choice("behavior.on.error", &["fail", "log", "ignore"], "How to handle a record that the server rejects."),
     number("max.retries", "10", 0, "How often a request is repeated."),
     text("retry.on.status.codes", "The statuses at which a request is repeated, such as 408,429,500-."),
     number("http.connect.timeout.ms", "30000", 1, "The time limit of a connection."),
@@ -102,7 +102,7 @@ pub(super) struct Settings {
     pub(super) method: Method,
     pub(super) headers: HeaderMap,
     pub(super) oauth: Option<Oauth>,
-    /// The keys to check if the server refuses the login.
+    /// The config keys to mention if authentication fails.
     pub(super) login_keys: &'static str,
     pub(super) format: Format,
     pub(super) has_numeric_decimals: bool,
@@ -113,7 +113,7 @@ pub(super) struct Settings {
     pub(super) on_null: String,
     pub(super) on_error: OnBadRecord,
     pub(super) retries: Retries,
-    /// Without these, a request is repeated if the server is busy or unwell.
+    /// If `None`, requests are retried on overload and server errors.
     pub(super) retried_statuses: Option<Vec<RangeInclusive<u16>>>,
 }
 
@@ -138,7 +138,7 @@ impl Settings {
             if separator.trim() != "," {
                 return Err(problem("batch.separator", "an array is separated by commas: set batch.json.as.array=false"));
             }
-            // Brackets of the user's own are those of the array.
+            // Brackets in the user's prefix serve as the array's brackets.
             if !prefix.trim_end().ends_with('[') {
                 (prefix, suffix) = (format!("{prefix}["), format!("]{suffix}"));
             }

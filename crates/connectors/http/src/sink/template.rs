@@ -1,11 +1,11 @@
-//! Texts with `${topic}`, `${key}` and `${FIELD}`, which each record fills in.
+//! String templates with `${topic}`, `${key}` and `${FIELD}`, filled in from each record.
 
 use ottla_connect_api::{ConnectError, Record, Result, Value};
 use ottla_connector_kit::bad_records::{misshapen, missing_field};
 use ottla_connector_kit::url;
 use ottla_data::java_text::exact_text;
 
-/// A text, then a variable, and so on. The last part is a text.
+/// Alternating literals and variable names, starting and ending with a literal.
 pub(super) struct Template(Vec<String>);
 
 impl Template {
@@ -14,7 +14,7 @@ impl Template {
         let mut parts = vec![pieces.next().unwrap_or_default().to_owned()];
         for piece in pieces {
             let (name, after) = piece.split_once('}').filter(|(name, _)| !name.is_empty()).ok_or("expected a name and } after ${")?;
-            // A reference to a secret would otherwise pass for the name of a field.
+            // An unresolved secret reference would otherwise be treated as a field name.
             if name.contains(':') {
                 return Err("a reference of the form ${PROVIDER:...} was not replaced: check the worker's config.providers");
             }
@@ -23,7 +23,7 @@ impl Template {
         Ok(Template(parts))
     }
 
-    /// Parses a URL whose server no record can change.
+    /// Parses a URL template. Variables are allowed only in the path and the query.
     pub(super) fn parse_url(text: &str) -> Result<Template, &'static str> {
         let template = Template::parse(text)?;
         if template.0.len() > 1 && !template.0[0].split_once("://").is_some_and(|(_, rest)| rest.contains(['/', '?'])) {
@@ -56,8 +56,7 @@ impl Template {
 
     pub(super) fn fill_url(&self, record: &Record) -> Result<String> {
         let url = self.fill_with(record, &|name, value| match value.as_str() {
-            // Servers take these for another path even if they are escaped. A deletion could then
-            // hit a whole collection.
+            // These change the path even when escaped, so a DELETE could hit a whole collection.
             "" | "." | ".." => Err(ConnectError::data(format!("${{{name}}} is {value:?}, which cannot stand in a URL"))),
             _ => Ok(url::escape(&value)),
         })?;

@@ -14,14 +14,14 @@ use ottla_data::java_text::exact_text;
 use super::config::{Operation, Original, PkMode, Settings};
 use super::event::{Event, Kind};
 
-/// The parameter in which `column.propagate.source.type` keeps a name that the source has adjusted.
+/// The schema parameter in which `column.propagate.source.type` keeps the original name.
 const COLUMN_NAME: &str = "__debezium.source.column.name";
 
 pub(super) struct Entry<'a> {
     pub(super) name: &'a str,
     pub(super) schema: Option<&'a Schema>,
     pub(super) value: Cow<'a, Value>,
-    /// Whether the value is the schema's default, in the place of a null.
+    /// Whether the value is the schema's default, instead of a null.
     pub(super) was_null: bool,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Change<'a> {
     pub(super) entries: Vec<Entry<'a>>,
     pub(super) key_count: usize,
     pub(super) is_captured: bool,
-    /// Whether the row is a whole document, so that a column without a field has no value any more.
+    /// Whether the row is a whole document, so that columns without a field must be cleared.
     pub(super) is_whole: bool,
     /// Whether the document has a field `id` of its own, whose column the key takes.
     pub(super) hides_id: bool,
@@ -102,7 +102,6 @@ fn have_other_ids(keys: &[Entry], fields: &[Entry]) -> bool {
     id_of(keys).zip(id_of(fields)).is_some_and(|(key, own)| key != own)
 }
 
-/// A record's key, or its row.
 struct Part<'a> {
     name: &'static str,
     value: &'a Value,
@@ -110,7 +109,7 @@ struct Part<'a> {
 }
 
 impl<'a> Part<'a> {
-    /// With a schema, the records that follow have the same fault, so they must not all be skipped.
+    /// With a schema, later records would fail too, so the error must not be skippable.
     fn misshapen(&self, message: &str) -> ConnectError {
         if self.schema.is_some() { ConnectError::failed(message) } else { ConnectError::data(message) }
     }
@@ -159,7 +158,7 @@ impl<'a> Part<'a> {
         }
         if settings.original == Original::Debezium {
             let (is_wanted, list) = (|field: &Entry| settings.fields.includes(&record.topic, field.name), settings.words.field_list);
-            // Debezium would leave it out of the key, and so make one row of several.
+            // Debezium would drop the field from the key, and so merge distinct rows.
             if let Some(field) = fields.iter().find(|field| !is_wanted(field)).filter(|_| settings.pk_mode == PkMode::RecordKey) {
                 return Err(self.misshapen(&format!("{list} leaves out {} of the key; name the key's columns in {pk_fields}", field.name)));
             }
@@ -169,7 +168,7 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Takes the fields that the config names for the key. The error is the name of one that is missing.
+/// Selects the configured key fields. The error is the name of a missing one.
 fn chosen<'a>(mut fields: Vec<Entry<'a>>, settings: &'a Settings) -> Result<Vec<Entry<'a>>, &'a str> {
     let take = |name: &'a String| match fields.iter().position(|field| field.name == name) {
         Some(index) => Ok(fields.swap_remove(index)),
@@ -190,7 +189,7 @@ fn headers<'a>(record: &'a Record, settings: &'a Settings) -> Result<Vec<Entry<'
     }
 }
 
-/// Takes the place where the record was read, which is unique even if a transform merges topics.
+/// Uses the original topic, partition and offset, which stay unique if topics are merged.
 fn coordinates<'a>(sunk: &SinkRecord, settings: &'a Settings) -> Vec<Entry<'a>> {
     static SCHEMAS: LazyLock<[Schema; 3]> = LazyLock::new(|| [Type::String, Type::Int32, Type::Int64].map(Schema::new));
     let origin = &sunk.origin;

@@ -1,4 +1,4 @@
-//! What the keys of either original say about rows and their tables.
+//! The JDBC sink's settings, parsed from Confluent's or Debezium's config keys.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::database::{Database, Drivers, table_kinds};
 use crate::dialect::Dialect;
 use crate::driver::TableKind;
 
-/// The connector whose keys a config has.
+/// Which Java connector's config keys are in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Original {
     Confluent,
     Debezium,
 }
 
-/// The keys and settings that messages name.
+/// The config key names to use in error messages.
 pub(super) struct Words {
     pub(super) pk_mode: &'static str,
     pub(super) pk_fields: &'static str,
@@ -65,9 +65,8 @@ pub(super) enum PkMode {
     RecordHeader,
 }
 
-/// The fields that are written.
 pub(super) struct Fields {
-    /// Each field, after its topic if the entry is for one topic alone.
+    /// The listed fields, each with a topic if the entry applies only to that topic.
     listed: Vec<(Option<String>, String)>,
     are_excluded: bool,
 }
@@ -126,7 +125,6 @@ pub(super) struct Settings {
     pub(super) backoff: Duration,
     pub(super) naming: Naming,
     pub(super) placeholder: Placeholder,
-    /// It is absent unless the config names one.
     pub(super) encoding: Option<Encoding>,
 }
 

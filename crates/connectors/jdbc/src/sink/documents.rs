@@ -1,7 +1,6 @@
-//! The rules for whole documents, which differ from each other in their fields and their types.
+//! Rules for writing whole documents, whose fields and types vary between records.
 //!
-//! A column for which a document has no field is either that of a field which it has lost, or the
-//! user's own. Only the first kind may be cleared.
+//! A column without a field is cleared only if documents use it, as it may be the user's own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +12,7 @@ use super::truncates::MAX_TABLES;
 use crate::dialect::TableId;
 use crate::driver::{SqlType, Table, find_column};
 
-/// The columns of each table for which a document has had a field since the task's start.
+/// Per table, the columns that some document has had a field for since the task started.
 #[derive(Default)]
 pub(super) struct DocumentColumns(BTreeMap<TableId, BTreeSet<String>>);
 
@@ -31,7 +30,7 @@ impl DocumentColumns {
     }
 }
 
-/// Returns what a value loses in a column whose type comes from another document.
+/// Returns the data loss from storing a value in a column typed after another document.
 pub(super) fn loss_of(value: &Value, ty: &SqlType, is_key: bool) -> Option<Loss> {
     let is_number_column = matches!(ty, SqlType::Integer(_) | SqlType::Unsigned | SqlType::Float32 | SqlType::Float64 | SqlType::Boolean);
     let has_other_type = match value {
@@ -42,7 +41,7 @@ pub(super) fn loss_of(value: &Value, ty: &SqlType, is_key: bool) -> Option<Loss>
     if is_key && has_other_type { Some(Loss::ConvertedKey) } else { is_respelled(value, ty).then_some(Loss::RespelledText) }
 }
 
-/// Returns whether a column prints a string in another way, as an integer does with 01067.
+/// Returns whether the column would reformat a string, as an integer does with 01067.
 fn is_respelled(value: &Value, ty: &SqlType) -> bool {
     match (value, ty) {
         (Value::Array(items), _) => items.iter().any(|item| is_respelled(item, ty)),

@@ -1,4 +1,4 @@
-//! How change capture has written bytes. A schema does not say that, so the sink has a key for it.
+//! The source's `binary.handling.mode`. Schemas do not reveal it, so the sink has its own key.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};

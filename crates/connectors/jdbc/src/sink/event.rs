@@ -1,4 +1,4 @@
-//! Finds what a record asks for. Debezium's class reads whole change events, and both read rows.
+//! Classifies a sink record. Both sinks read plain rows, and Debezium's also reads envelopes.
 //!
 //! Source: `KafkaDebeziumSinkRecord`.
 
@@ -9,13 +9,13 @@ use super::config::Original;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A row that is new, or of which the record does not say whether it is.
+    /// An inserted row, or a row whose operation is unknown.
     Row,
     Update,
     Delete,
     Tombstone,
     Truncate,
-    /// A change of a table's definition. The rows that follow have it in their schema.
+    /// A schema change event. The following rows carry the new schema themselves.
     Definition,
 }
 
@@ -23,9 +23,9 @@ pub(super) struct Event<'a> {
     pub(super) kind: Kind,
     pub(super) row: &'a Value,
     pub(super) schema: Option<&'a Schema>,
-    /// Only a whole event has it.
+    /// The `source` block, present only in a full change event.
     pub(super) source: Option<&'a Value>,
-    /// Whether the row comes from change capture, whose schemas have made-up defaults.
+    /// Whether the row comes from CDC, whose schemas have synthetic defaults.
     pub(super) is_captured: bool,
 }
 
@@ -73,9 +73,8 @@ impl<'a> Event<'a> {
     }
 }
 
-/// Returns whether a plain row was taken out of a change event. Anybody may call a schema `Value`,
-/// so the row must also have Debezium's headers, one of its types, or the name that it makes of a
-/// table's topic.
+/// Returns whether a plain row was unwrapped from a change event. The schema name `Value` is too
+/// common, so it also needs Debezium's headers, logical types or topic-based schema name.
 fn is_captured(SinkRecord { record, origin, .. }: &SinkRecord) -> bool {
     let topic: &str = origin.partition.topic.as_ref();
     let is_adjusted = |(own, given): (char, char)| own == given || own == '_';

@@ -1,7 +1,6 @@
 //! Converts a value for the type of its column.
 //!
-//! Invariant: a value that the database would round or cut without a word is refused here, or
-//! comes with its [`Loss`].
+//! Invariant: values that would be silently rounded or truncated fail, or report a [`Loss`].
 
 mod json_numbers;
 mod rare;
@@ -23,14 +22,14 @@ use crate::dialect::Dialect;
 use crate::driver::{Cell, Column, SqlType};
 use crate::time::{Moment, clock, count, far_text, parse_far, sql_text, with_era};
 
-/// The most digits of a number, and the largest exponent. Arithmetic on more takes too long.
+/// The maximum digit count and exponent. Arithmetic on larger numbers is too slow.
 const MAX_DIGITS: usize = 20_000;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Misfit {
-    /// Why this value does not fit, as the end of a sentence that begins with it.
+    /// Why this value does not fit, phrased to follow "the value".
     Value(&'static str),
-    /// A kind of value of which none fits.
+    /// No value of this kind fits the column.
     Type(&'static str),
 }
 
@@ -47,8 +46,7 @@ pub(super) struct Fitter<'a> {
 }
 
 impl Fitter<'_> {
-    /// Returns a field's cell, and how the column will differ from the source if it will.
-    /// `is_in_utc` says whether MySQL's session is.
+    /// Converts a field to a cell, with any data loss. `is_in_utc` describes MySQL's session.
     pub(super) fn fit(&self, entry: &Entry, column: &Column, is_captured: bool, is_in_utc: bool) -> Result<(Cell, Option<Loss>), Misfit> {
         let (schema, value) = (entry.schema, &*entry.value);
         let cell = match (&column.ty, value) {
@@ -60,7 +58,7 @@ impl Fitter<'_> {
             }
             (SqlType::SessionTimestamp { digits, .. }, _) if is_in_utc => {
                 match self.cell(schema, value, &SqlType::ZonedTimestamp(*digits))? {
-                    // MySQL calls the epoch the zero timestamp, and takes it only under that name.
+                    // MySQL accepts the epoch only when written as the zero timestamp.
                     Cell::Text(text) if is_captured && text == "1970-01-01 00:00:00" => Cell::Text("0000-00-00 00:00:00".to_owned()),
                     cell => cell,
                 }
@@ -74,7 +72,7 @@ impl Fitter<'_> {
             (SqlType::PaddedBytes(length), Cell::Bytes(bytes)) if bytes.len() < *length => Some(Loss::PaddedBytes),
             (SqlType::Bits { is_varying: true }, _) if schema.and_then(debezium_name) == Some("data.Bits") => Some(Loss::LengthOfBits),
             (SqlType::SessionTimestamp { offset_seconds, .. }, _) if !is_in_utc => {
-                // What a clock has shown is meant for the server's own zone.
+                // A wall-clock time is interpreted in the server's own zone.
                 let is_instant = matches!(value, Value::Timestamp(_));
                 (is_instant && self.zone.to_offset(Timestamp::now()).seconds() != *offset_seconds).then_some(Loss::SessionZone)
             }
@@ -360,7 +358,7 @@ fn holds_text(schema: Option<&Schema>) -> bool {
     inner_schema(schema).or(schema).is_some_and(|schema| schema.ty == Type::String)
 }
 
-/// Returns whether SQLite takes a text for a number.
+/// Returns whether SQLite would treat a string as a number.
 fn is_number(text: &str) -> bool {
     text.contains(|it: char| it.is_ascii_digit()) && text.trim_ascii().parse::<f64>().is_ok()
 }

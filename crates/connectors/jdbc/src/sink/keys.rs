@@ -8,7 +8,6 @@ use ottla_wire::common::pattern::Pattern;
 use crate::database::{self, CONNECTION_KEYS};
 use crate::time;
 
-/// The keys that only ottla has.
 const OWN: &[ConfigKey] = &[
     ConfigKey::new("query.timeout.ms", Int, "The longest wait for an answer of the database.").default("60000").at_least(1),
     Placeholder::KEY,
@@ -107,7 +106,7 @@ const DEBEZIUM: &[ConfigKey] = &[
 
 const NO_POOL: &str = "Has no effect, because a task has one connection.";
 
-/// What only tunes Debezium's way to the database.
+/// Debezium's tuning keys, which have no effect here.
 pub(super) const TUNING: &[ConfigKey] = &[
     ConfigKey::new("connection.provider", Text, NO_POOL),
     ConfigKey::new("connection.pool.min_size", Int, NO_POOL).default("5"),

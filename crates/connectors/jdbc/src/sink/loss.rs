@@ -1,4 +1,4 @@
-//! The ways in which a table can come to differ from its records, as the ledger tells them.
+//! The kinds of data loss that the JDBC sink records in the ledger.
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Context, Origin};
@@ -9,14 +9,14 @@ use super::keys::SINGLE_SOURCE;
 use crate::dialect::TableId;
 
 const READ_AGAIN: &str = "read the table again with ottla connect snapshot on the source connector";
-/// For records that need not come from a capture.
+/// The repair advice for records that may not come from CDC.
 const WRITE_AGAIN: &str = "and move the offsets back to upsert those records again";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
     NullReplaced,
     Unavailable,
-    /// The rows that a table had when it got a column have null in it, or else the schema's default.
+    /// Rows that predate an added column hold null, or the schema's default.
     OldRows {
         have_default: bool,
     },
@@ -169,8 +169,7 @@ impl Loss {
     }
 }
 
-/// The losses of a transaction. They reach the ledger after its commit, because the worker puts the
-/// records of a failed one again.
+/// A transaction's losses. Recorded only after commit, as failed records are redelivered.
 pub(super) struct Losses<'a> {
     settings: &'a Settings,
     cases: Vec<(Discrepancy, &'a Origin)>,

@@ -1,10 +1,9 @@
-//! The JDBC sink, with Confluent's keys or Debezium's. Each `put` is one transaction, in which the
-//! records keep their order.
+//! The JDBC sink, in Confluent's and Debezium's variants. Each `put` is one ordered transaction.
 //!
 //! Source: `JdbcSinkTask`, `JdbcDbWriter`, `BufferedRecords`; Debezium's `JdbcChangeEventSink`.
 //!
 //! Differs: Java remembers a table's columns. This sink reads them at each `put`, because it checks
-//! values against them, and a stale column would make it refuse good records or round others.
+//! values against them, and a stale column would make it reject good records or round others.
 
 mod change;
 mod config;
@@ -65,7 +64,7 @@ impl Connector for JdbcSink {
 impl SinkConnector for JdbcSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let (database, settings) = config::read(self.drivers, config, self.original).map_err(invalid)?;
-        // A wrong password shows now, and not when the first record comes.
+        // Connect now, so that a wrong password fails at startup.
         let connection = Some(database.connect(&context).await?);
         let (truncates, documents) = (Truncates::new(config), DocumentColumns::default());
         Ok(Box::new(Task { database, settings, context, connection, truncates, documents, after_delete: BTreeSet::new() }))
@@ -124,7 +123,7 @@ impl SinkTask for Task {
 }
 
 impl Task {
-    /// Tables change before the transaction begins, because MySQL commits when one does.
+    /// Runs DDL before the transaction begins, because DDL commits implicitly in MySQL.
     async fn write(&mut self, connection: &mut Connection, records: &[SinkRecord]) -> Result<()> {
         let Task { database, settings, context, truncates, documents, after_delete, .. } = self;
         let (settings, context) = (&*settings, &*context);
@@ -143,7 +142,7 @@ impl Task {
                     plan.losses.add(Loss::TombstoneWithoutTable, &TableId::new(None, topic), None, origin);
                 }
             }
-            // The event before a tombstone has deleted its row, and only that one names the table.
+            // The preceding delete event has removed the row, and only it names the table.
             if event.kind == Kind::Definition || event.kind == Kind::Tombstone && settings.naming.uses_source {
                 continue;
             }
@@ -186,7 +185,6 @@ impl Task {
     }
 }
 
-/// What one transaction will write.
 struct Plan<'a> {
     settings: &'a Settings,
     context: &'a Context,

@@ -1,4 +1,4 @@
-//! Names the table of a record.
+//! Derives the target table name for a record.
 //!
 //! Source: `DefaultCollectionNamingStrategy`.
 //!
@@ -9,7 +9,7 @@ use ottla_connect_api::{ConnectError, Result, Value};
 use crate::dialect::{Dialect, TableId};
 
 const SOURCE: &str = "${source.";
-/// The same without its dot, at which the name would be split.
+/// `SOURCE` without its dot, so that the name is not split there.
 const SOURCE_IN_PART: &str = "${source:";
 
 pub(super) enum Rule {
@@ -32,7 +32,7 @@ impl Naming {
         Naming { format: format.to_owned(), rule, dialect, folds_case: !quotes && dialect == Dialect::Postgres, uses_source }
     }
 
-    /// Returns the name that the database would make of this one if it were quoted as configured.
+    /// Applies the database's case folding to a name, according to the quoting config.
     pub(super) fn folded(&self, name: &str) -> String {
         if self.folds_case { name.to_ascii_lowercase() } else { name.to_owned() }
     }

@@ -1,4 +1,4 @@
-//! A run of consecutive changes that have the same table, operation and fields, and how it is written.
+//! Writes a run of consecutive changes with the same table, operation and fields.
 
 use std::collections::HashSet;
 
@@ -16,7 +16,7 @@ use crate::dialect::TableId;
 use crate::driver::{Cell, Column, Row, SqlType, Statement, Table, TableKind, find_column};
 use crate::time::Moment;
 
-/// The most statements that share one time limit.
+/// The maximum number of pipelined statements under one timeout.
 const PIPELINE: usize = 100;
 const WIDEN: &str = "; documents differ in their types, so give the column one that holds all, such as DOUBLE PRECISION or TEXT";
 
@@ -24,8 +24,7 @@ pub(super) struct Run<'a> {
     settings: &'a Settings,
     operation: Operation,
     layout: Layout<'a>,
-    /// Whether MySQL's session is in UTC while the run is written. No other zone has a text for each
-    /// instant, because an hour occurs twice when the clocks go back.
+    /// Whether MySQL's session uses UTC for this run, since DST makes local times ambiguous.
     is_in_utc: bool,
     /// A view's triggers may write rows that its statements do not count.
     is_view: bool,
@@ -63,7 +62,7 @@ impl<'a> Run<'a> {
         }
         let needs_value = |column: &&Column| has_schema && !column.nullable && !column.has_default && !column.auto_increment;
         let unfilled = table.columns.iter().filter(needs_value).filter(|column| !columns.contains(&column.name));
-        // A column that the database fills, or that the config leaves out, is not the document's.
+        // Never clear a column that the database fills or that the config excludes.
         let is_filled = |column: &Column| column.has_default || column.auto_increment || column.is_computed || column.is_identity;
         let is_left = |column: &&Column| {
             let is_absent = change.is_whole && !columns.contains(&column.name);
@@ -104,7 +103,7 @@ impl<'a> Run<'a> {
         for (at, (Target { column, role, .. }, entry)) in self.layout.targets.iter().zip(&change.entries).enumerate() {
             let fitted = match role {
                 Role::Unavailable => Ok((self.unavailable(entry, column, fitter), None)),
-                // The first label stands in until the row is written.
+                // The first enum label is a temporary value until the row is written.
                 Role::NoLabel => Ok((Cell::Integer(1), None)),
                 Role::Given if column.is_computed && at >= change.key_count => Ok((Cell::Null, None)),
                 Role::Given => fitter.fit(entry, column, change.is_captured, self.is_in_utc),
@@ -134,8 +133,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Returns what a new row gets for a value that its event lacks. Only a column that must have a
-    /// value gets the placeholder.
+    /// Returns a new row's cell for an unavailable value: the placeholder only if required.
     fn unavailable(&self, entry: &Entry, column: &Column, fitter: &Fitter) -> Cell {
         // MariaDB's JSON is a text with a check, so the schema counts too.
         let is_json = column.ty == SqlType::Json || entry.schema.and_then(debezium_name) == Some("data.Json");
@@ -190,7 +188,7 @@ impl<'a> Run<'a> {
         execute(connection, clearing).await.map(drop)
     }
 
-    /// Enters the rows that have a value in a column of `kept`.
+    /// Records a loss for each row that has a value in a `kept` column.
     async fn enter_kept(&self, rows: &[Row], connection: &mut Connection, losses: &mut Losses<'a>) -> Result<()> {
         if self.kept.is_empty() || !matches!(self.operation, Operation::Upsert | Operation::Update) {
             return Ok(());
@@ -215,7 +213,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Corrects the errors of these statements that would mislead.
+    /// Rewrites database errors that would be misleading.
     fn explain(&self, error: ConnectError) -> ConnectError {
         let message = error.to_string();
         let is_named = |name: &&String| message.split(|it: char| "\"'.".contains(it)).any(|word| word.trim() == name.as_str());
@@ -245,7 +243,7 @@ fn role(change: &Change, at: usize, column: &Column, settings: &Settings) -> Rol
     }
 }
 
-/// Returns whether a `TIMESTAMP` of MySQL gets a text with an offset.
+/// Returns whether a `TIMESTAMP` of MySQL gets a string with an offset.
 fn has_instant(targets: &[Target], change: &Change) -> bool {
     let is_instant = |entry: &Entry| match entry.schema.and_then(debezium_name) {
         Some(name) => name == "time.ZonedTimestamp",
@@ -255,7 +253,7 @@ fn has_instant(targets: &[Target], change: &Change) -> bool {
     targets.iter().zip(&change.entries).any(|(target, entry)| is_timestamp(target) && is_instant(entry))
 }
 
-/// Returns the number of rows of each statement.
+/// Executes statements and returns their row counts.
 async fn execute(connection: &mut Connection, statements: Vec<Statement>) -> Result<Vec<u64>> {
     let (mut counts, mut statements) = (Vec::new(), statements.into_iter().peekable());
     while statements.peek().is_some() {

@@ -18,11 +18,10 @@ pub(super) enum Role {
     Given,
     /// The event has a placeholder, so a row that exists keeps its value.
     Unavailable,
-    /// The empty value that MySQL keeps in an `ENUM` for a wrong label. A strict session refuses it.
+    /// MySQL's empty `ENUM` value for an invalid label, which strict mode rejects.
     NoLabel,
 }
 
-/// A field and its column.
 pub(super) struct Target<'a> {
     pub(super) field: &'a str,
     pub(super) column: Column,
@@ -40,14 +39,14 @@ impl Target<'_> {
     }
 }
 
-/// A row has a cell for each target.
+/// The columns that a statement writes. A row has one cell per target.
 pub(super) struct Layout<'a> {
     pub(super) dialect: Dialect,
     pub(super) table: TableId,
-    /// Those of the primary key come first.
+    /// Primary key columns come first.
     pub(super) targets: Vec<Target<'a>>,
     pub(super) key_count: usize,
-    /// The other columns in which a row that exists gets null.
+    /// Further columns, which are set to null in an existing row.
     pub(super) cleared: Vec<String>,
 }
 
@@ -72,8 +71,7 @@ impl Layout<'_> {
         Sql { dialect: self.dialect, text, parameters: 0 }
     }
 
-    /// Returns the columns outside the key that no update can change. An update passes over a row
-    /// that has another value in one of them.
+    /// Returns the immutable non-key columns. An update skips rows that differ in one.
     pub(super) fn unchangeable(&self) -> impl Iterator<Item = &Column> {
         self.others().iter().map(|it| &it.column).filter(|column| column.is_identity)
     }
@@ -88,8 +86,8 @@ impl Layout<'_> {
         Statement { sql: format!("DELETE FROM {}", self.table.quoted(self.dialect)), parameters: Vec::new() }
     }
 
-    /// Returns a statement that finds a row if one of some columns has a value, and changes nothing.
-    /// A driver takes parameters only for statements that write.
+    /// Returns a no-op write that matches the row if any of `columns` is non-null. Drivers accept
+    /// parameters only for writes.
     pub(super) fn find_values(&self, row: &Row, columns: &[String]) -> Statement {
         let first = self.dialect.quote(columns.first().map_or("", String::as_str));
         let mut sql = self.sql(format!("UPDATE {} SET {first}={first} WHERE ", self.table.quoted(self.dialect)));
@@ -108,7 +106,7 @@ impl Layout<'_> {
         let is_delete = operation == Operation::Delete;
         let most = (MAX_PARAMETERS / self.targets.len()).clamp(1, if is_delete { batch_rows.min(MAX_DELETES) } else { batch_rows });
         let statement = |rows| if is_delete { self.delete(rows) } else { self.insert(rows, operation == Operation::Upsert) };
-        // PostgreSQL refuses an upsert that has a key twice.
+        // PostgreSQL rejects an upsert that has a key twice.
         let needs_distinct = self.dialect == Dialect::Postgres && operation == Operation::Upsert;
         let (mut statements, mut batch, mut keys, mut size_bytes) = (Vec::new(), Vec::new(), HashSet::new(), 0);
         for row in rows {
@@ -195,7 +193,7 @@ impl Layout<'_> {
             sql.add(&clearing);
             is_bare = false;
         }
-        // A row that has nothing but its key and a placeholder must be looked for too.
+        // A row with only a key and a placeholder must still be checked for existence.
         if let Some(kept) = self.others().iter().find(|it| it.role == Role::Unavailable).filter(|_| is_bare) {
             sql.add(&format!("{0}={0}", self.name(kept)));
         }
@@ -207,7 +205,6 @@ impl Layout<'_> {
     }
 }
 
-/// The text of a statement, and the number of its parameters so far.
 struct Sql {
     dialect: Dialect,
     text: String,
@@ -234,7 +231,7 @@ impl Sql {
         }
     }
 
-    /// MySQL would compare a decimal and a string as floats, and so find the neighbours of a key.
+    /// MySQL would compare a decimal with a string as floats, and so match nearby keys.
     fn compared(&mut self, column: &Column) {
         match (self.dialect, &column.ty) {
             (Dialect::Mysql, SqlType::Decimal(Some((_, scale)))) => self.add(&format!("CAST(? AS DECIMAL(65,{scale}))")),

@@ -2,8 +2,8 @@
 //!
 //! Source: `DbStructure`, and `getSqlType` of the dialects.
 //!
-//! Differs: a column for captured rows may be null and keeps no default. Debezium's schemas have a
-//! zero for a default that is a function, and no event says when the source drops a constraint.
+//! Differs: columns for CDC rows are nullable and have no default. Debezium's schemas report a
+//! function default as zero, and no event signals a dropped constraint.
 
 use bigdecimal::Zero;
 use jiff::tz::TimeZone;
@@ -95,11 +95,11 @@ impl Structure<'_> {
             }
             Some(schema) => schema,
         };
-        // A row that has the zero itself shows that it is not a stand-in for a function.
+        // A row that actually holds the zero shows that it is a real default, not a function.
         let is_real = |default: &Value| !change.is_captured || !is_stand_in(schema, default) || !entry.was_null && *entry.value == *default;
         let has_default = schema.default.as_ref().is_some_and(is_real);
         let definition = self.definition(entry, !change.is_captured, has_default)?;
-        // The entry comes first, because no later try would find the column missing.
+        // Record the loss first, because a retry would not find the column missing.
         if change.is_captured && self.has_rows().await? {
             let (loss, column) = (Loss::OldRows { have_default: has_default }, self.settings.naming.folded(entry.name));
             self.context.record(&loss.discrepancy(self.id, Some(&column), self.settings), change.origin);
@@ -194,8 +194,8 @@ fn is_stand_in(schema: &Schema, default: &Value) -> bool {
     }
 }
 
-/// Returns the words that follow the type of a key's text. MySQL's usual collation would make one
-/// row of the keys "a" and "A", and its `utf8mb4_bin` one of "a" and "a ". Old servers have no better.
+/// Returns the collation clause for a string key. MySQL's default would merge the keys "a" and "A",
+/// and `utf8mb4_bin` "a" and "a ". Old servers have nothing better.
 async fn key_collation(connection: &mut Connection, dialect: Dialect) -> Result<String> {
     if dialect != Dialect::Mysql {
         return Ok(String::new());

@@ -8,8 +8,7 @@
 //! those of other tasks it never sees. So either the config rules other sources out, or the user
 //! names the table as one with a single source.
 //!
-//! Differs: Debezium empties the table in any case, and with it the newer rows of other partitions
-//! and the rows of other sources.
+//! Differs: Debezium always truncates, losing rows from other partitions and sources.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -26,17 +25,16 @@ use crate::database::{Connection, not_data};
 use crate::dialect::{Dialect, TableId};
 use crate::driver::find_column;
 
-/// Tables that are named after days come and go.
+/// Bounds memory when table names keep changing, as with daily tables.
 pub(super) const MAX_TABLES: usize = 10_000;
 /// The field with which `ByLogicalTableRouter` keeps the keys of its tables apart.
 const ROUTERS_KEY: &str = "__dbz__physicalTableIdentifier";
 
-/// A topic, and the connector, database, schema and name of the table that its events come from.
+/// The origin of events: topic, connector, database, schema and table.
 type Feed<T> = [T; 5];
 
-/// What this task has seen of a table.
 struct Seen {
-    /// `None` stands for several.
+    /// `None` if the table has several sources.
     feed: Option<Feed<String>>,
     was_emptied: bool,
 }
@@ -67,8 +65,7 @@ impl Truncates {
         }
     }
 
-    /// Notes where a row or a truncate of a table has come from. Returns whether that is the first
-    /// sign of a second source, and comes too late for a truncate.
+    /// Records an event's source. Returns true if a second source first appears after a truncate.
     pub(super) fn see(&mut self, table: &TableId, origin: &Origin, source: Option<&Value>) -> bool {
         let feed = feed(origin, source);
         if let Some(seen) = self.seen.get_mut(table) {

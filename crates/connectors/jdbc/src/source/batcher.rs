@@ -1,4 +1,4 @@
-//! Cuts the rows of a query into batches.
+//! Splits the rows of a query into batches.
 //!
 //! Invariant: a batch has a position only if it ends with the last row at that position. A query
 //! that starts after the position then neither loses nor repeats a row.
@@ -16,7 +16,7 @@ pub(super) struct Batcher {
     records: Vec<Record>,
     size_bytes: usize,
     last: Option<Position>,
-    /// The number and size of the records before those at the last position, and where they end.
+    /// The count, size and position of the records before those that share the last position.
     finished: Option<(usize, usize, Position)>,
 }
 

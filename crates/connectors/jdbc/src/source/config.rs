@@ -77,7 +77,7 @@ pub(crate) fn config_def() -> ConfigDef {
     database::config_def(KEYS)
 }
 
-/// The columns that the tables have for a mode.
+/// The incrementing or timestamp columns configured for each table.
 pub(super) struct ColumnChoice {
     key: &'static str,
     everywhere: Vec<String>,

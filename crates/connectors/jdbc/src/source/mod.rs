@@ -1,4 +1,4 @@
-//! The JDBC source. The connector divides the tables among the tasks, and each task polls its own.
+//! The JDBC source. The connector divides the tables among the tasks, which poll them.
 //!
 //! Source: `JdbcSourceConnector`.
 
@@ -33,7 +33,7 @@ const TABLES: &str = "tables";
 
 pub(crate) struct JdbcSource {
     drivers: Drivers,
-    /// The tables at the last look.
+    /// The tables found by the last refresh.
     tables: Option<Vec<TableId>>,
 }
 

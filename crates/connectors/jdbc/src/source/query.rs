@@ -1,9 +1,8 @@
-//! The query of one poll. After the table's columns it selects those that make a row's position.
+//! Builds a poll's query, which selects the table's columns and then the position columns.
 //!
 //! Source: `TimestampIncrementingCriteria`.
 //!
-//! Differs: Java appends its condition to the user's query. Here that query becomes a subquery, so
-//! it may have a condition of its own.
+//! Differs: the user's query becomes a subquery, so unlike in Java it may have its own WHERE.
 
 use jiff::SignedDuration;
 use jiff::civil::date;
@@ -18,14 +17,14 @@ use crate::time::{Moment, count, offset_at, sql_text};
 
 /// Where a table without an offset starts. It lies after MySQL's zero date and `-infinity`.
 const BEGINNING: Moment = Moment::Local(date(1, 1, 2).at(0, 0, 0, 0));
-/// The start of the year 10000. A larger integer counts a smaller unit, and no poll would reach it.
+/// The start of the year 10000. Larger values use a finer unit, and no poll would reach them.
 const END_MS: i64 = 253_402_300_800_000;
-/// The same in seconds. Read as milliseconds, it lies in January 1978.
+/// `END_MS` in seconds. Read as milliseconds, it lies in January 1978.
 const END_SECONDS: i64 = END_MS / 1000;
 
 pub(super) struct Query {
     pub(super) sql: String,
-    /// The columns of the table, if it is one.
+    /// The table's columns. Empty for a custom query.
     pub(super) declared: Vec<Column>,
     has_timestamp: bool,
     has_id: bool,
@@ -115,7 +114,7 @@ fn nullable(names: &str) -> String {
 fn id_sql(name: Option<&String>, columns: &[Column], refuses_nulls: bool, dialect: Dialect) -> Result<String, String> {
     let column = match name {
         Some(name) => column(columns, name)?,
-        None => columns.iter().find(|column| column.auto_increment).ok_or("no column counts by itself; set incrementing.column.name")?,
+        None => columns.iter().find(|column| column.auto_increment).ok_or("the table has no auto-increment column; set incrementing.column.name")?,
     };
     use SqlType::{Any, Decimal, Integer, Numeric, ScaledFloat, Unsigned, Year};
     if !matches!(column.ty, Integer(_) | Unsigned | Year | Decimal(None | Some((_, 0))) | ScaledFloat { scale: 0, .. } | Any | Numeric) {
@@ -129,8 +128,7 @@ fn id_sql(name: Option<&String>, columns: &[Column], refuses_nulls: bool, dialec
 
 struct TimestampSql {
     time: String,
-    /// The end of a condition. It also selects the rows in which SQLite cannot read the time,
-    /// so that they fail the task. No comparison would find them.
+    /// A WHERE suffix that selects rows whose time SQLite cannot parse, so they fail the task.
     or_unreadable: String,
     has_date: bool,
 }
@@ -155,7 +153,7 @@ fn timestamp_sql(names: &[String], columns: &[Column], refuses_nulls: bool, dial
     Ok(TimestampSql { time, or_unreadable, has_date })
 }
 
-/// SQLite has times as milliseconds or as texts of several forms, which do not sort as they stand.
+/// Normalizes SQLite's times (milliseconds or several text formats) so that they sort.
 fn sqlite_millis(time: &str) -> String {
     let integer = format!("CASE WHEN {time} < {END_MS} THEN {time} END");
     format!("(CASE typeof({time}) WHEN 'integer' THEN {integer} ELSE CAST(round(unixepoch({time}, 'subsec') * 1000) AS INTEGER) END)")
@@ -190,9 +188,8 @@ async fn end_of_poll(connection: &mut Connection, settings: &Settings, has_date:
     Ok(end.local(&settings.zone).filter(|_| has_date).map_or(end, |local| Moment::Local(local.date().at(0, 0, 0, 0))))
 }
 
-/// Returns the rest of a condition for SQLite, where many tables count seconds. Read as milliseconds
-/// those lie in the 1970s, so the end of a poll would not hold back this second or later ones.
-/// A table that has a larger time does not count seconds.
+/// Returns a WHERE suffix for SQLite tables that store epoch seconds. Read as milliseconds they lie
+/// in the 1970s and would escape the poll's upper bound. Larger values rule seconds out.
 fn unless_later_seconds(time: &str, from: &str, end: Moment, settings: &Settings) -> String {
     if settings.dialect != Dialect::Sqlite {
         return String::new();

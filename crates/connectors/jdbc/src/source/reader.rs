@@ -1,4 +1,4 @@
-//! Polls a task's tables in turn, beside the task, so that a slow query never holds up the worker.
+//! Polls a task's tables in the background, so that a slow query never blocks the worker.
 //!
 //! Source: `JdbcSourceTask`, `TableQuerier`.
 
@@ -20,11 +20,10 @@ use crate::dialect::{Dialect, TableId};
 use crate::driver::Cell;
 use crate::time::Moment;
 
-/// How long a query stays open while the worker takes no records, as when it is paused. An open
-/// query holds locks and old versions of rows.
+/// How long a query stays open while the task is not polled. It holds locks and row versions.
 const STALL: Duration = Duration::from_secs(10);
 
-/// A table, or the query.
+/// The polling state of a table or of the custom query.
 pub(super) struct Input {
     table: Option<TableId>,
     topic: Arc<str>,
@@ -65,7 +64,7 @@ impl Reader {
     /// Runs until the task ends, or sends it the error that fails it.
     pub(super) async fn run(self, mut inputs: Vec<Input>) {
         let mut connection = None;
-        // The worker stores at once only the offsets that come before the first rows of any table.
+        // Initial offsets are stored immediately only if they precede all rows, so they go first.
         while let Some(input) = inputs.iter_mut().min_by_key(|input| (!input.starts_now, input.due)) {
             tokio::time::sleep_until(input.due).await;
             let only_starts = input.starts_now;
@@ -170,7 +169,7 @@ impl Reader {
     }
 }
 
-/// Hides all from the first quotation mark to the last, because a server's message quotes the query.
+/// Masks everything between the outermost quotes, because server errors quote the query.
 fn without_quotations(error: ConnectError) -> ConnectError {
     const MARKS: [char; 2] = ['\'', '"'];
     let message = error.to_string();

@@ -31,7 +31,7 @@ pub(super) async fn commit(target: &Admin, group: &str, checkpoints: &[Checkpoin
     if offsets.is_empty() {
         return Ok(());
     }
-    // The coordinator refuses the commit if a member has joined meanwhile.
+    // The coordinator rejects the commit if a member has joined meanwhile.
     let mut errors = target.alter_group_offsets(group, &offsets).await.into_values().filter_map(Result::err);
     errors.find(|error| !error.is(ErrorCode::UnknownMemberId)).map_or(Ok(()), Err)
 }

@@ -1,4 +1,4 @@
-//! Translates an offset that no run covers, by reading both logs from a known pair of offsets.
+//! Translates an offset that no offset sync covers, by comparing both logs from a known pair.
 //!
 //! That is needed among the records that Java has copied, and where syncs were lost or forgotten.
 //! It is safe because it passes a record of the target only if it equals the next one that the
@@ -29,8 +29,7 @@ impl Comparison {
         Ok(Comparison { source, target: Reader::connect(flow, Side::Target, &[QUICK, ("isolation.level", "read_committed")]).await? })
     }
 
-    /// Moves `pair` towards `offset` in the source, and returns whether more time would get it
-    /// further.
+    /// Advances `pair` towards the source `offset`. Returns whether it ran out of time.
     pub(super) async fn advance(&mut self, partitions: [&TopicPartition; 2], pair: &mut Pair, offset: i64) -> Result<bool, ConsumerError> {
         let start = *pair;
         let walk = async {
@@ -44,7 +43,7 @@ impl Comparison {
             Ok(())
         };
         match timeout(LIMIT, walk).await {
-            // Retention has taken the records on one side.
+            // Retention has deleted the records on one side.
             Ok(Ok(()) | Err(ConsumerError::OffsetOutOfRange { .. })) => Ok(false),
             Ok(Err(error)) => Err(error),
             Err(_) => Ok(*pair != start),

@@ -106,13 +106,13 @@ impl SourceConnector for MirrorCheckpoint {
     }
 }
 
-/// A round may take longer than a poll should, so the rounds run beside the task.
+/// Runs the translation rounds in the background, as one may take longer than a poll.
 struct Task {
     topic: String,
     checkpoints: mpsc::Receiver<Vec<Checkpoint>>,
     rounds: JoinSet<Result<()>>,
     progress: Arc<Progress>,
-    /// For each batch on its way, when it was made, and the group and partition of each checkpoint.
+    /// For each in-flight batch: its creation time, and each checkpoint's group and partition.
     in_flight: VecDeque<(Instant, Vec<(String, TopicPartition)>)>,
 }
 
@@ -125,7 +125,7 @@ impl SourceTask for Task {
         let Ok(received) = timeout(longest, self.checkpoints.recv()).await else { return Ok(batch) };
         let Some(checkpoints) = received else {
             self.rounds.join_next().await.transpose().map_err(ConnectError::failed)?.transpose()?;
-            return Err(ConnectError::failed("the task has no more work; restart the connector"));
+            return Err(ConnectError::failed("the checkpoint loop has stopped; restart the connector"));
         };
         self.in_flight.push_back((Instant::now(), checkpoints.iter().map(|it| (it.group.clone(), it.partition.clone())).collect()));
         for checkpoint in checkpoints {

@@ -19,15 +19,15 @@ macro_rules! gauge {
     };
 }
 
-const LATENCY: Gauge<'_> = gauge!("checkpoint_latency_ms", "The age of checkpoints when the target had them.");
+const LATENCY: Gauge<'_> = gauge!("checkpoint_latency_ms", "The age of checkpoints when the target acknowledged them.");
 const STALENESS: Gauge<'_> = gauge!("staleness_ms", "The time since a round for the group has last ended without an error.");
 const UNTRANSLATED: Gauge<'_> = gauge!("untranslated_partitions", "The copied partitions in which the group's offset has no checkpoint.");
 
 struct Group {
-    /// At first, it is when the task came here.
+    /// Initially the time at which the task was assigned to this worker.
     translated_at: Instant,
     untranslated: usize,
-    /// By the partitions of the target.
+    /// Keyed by target partition.
     latencies: BTreeMap<TopicPartition, Window>,
 }
 
@@ -42,14 +42,14 @@ impl Progress {
         context.gauges(|| Progress { aliases: flow.aliases(), groups: Mutex::new(groups.iter().map(new).collect()) })
     }
 
-    /// Notes a round that began then, and has had no error for this group.
+    /// Records a round, started at `began`, that succeeded for this group.
     pub(super) fn note_round(&self, name: &str, began: Instant, untranslated: usize) {
         if let Some(group) = self.groups.lock().get_mut(name) {
             (group.translated_at, group.untranslated) = (began, untranslated);
         }
     }
 
-    /// Notes a checkpoint that the target has.
+    /// Records a checkpoint that the target has acknowledged.
     pub(super) fn note_written(&self, name: &str, partition: TopicPartition, made_at: Instant) {
         if let Some(group) = self.groups.lock().get_mut(name) {
             group.latencies.entry(partition).or_default().add(&Spread::of(made_at.elapsed().as_millis() as f64), Instant::now());

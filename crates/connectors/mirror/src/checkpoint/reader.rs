@@ -9,7 +9,7 @@ use ottla_connect_api::{Result, TopicPartition};
 
 use crate::flow::{Flow, Side};
 
-/// How long it takes to notice that only markers were left before the end.
+/// The poll timeout, and so the delay in noticing that only transaction markers remain.
 const POLL: Duration = Duration::from_millis(20);
 
 pub(super) struct Reader {
@@ -34,7 +34,7 @@ impl Reader {
         }
     }
 
-    /// Returns the offset up to which all transactions have ended.
+    /// Returns the last stable offset.
     pub(super) async fn stable_end(&self) -> Result<i64, ConsumerError> {
         let (admin, latest) = (Admin::new(self.consumer.cluster().clone()), [(self.partition.clone(), OffsetSpec::Latest)].into());
         let listed = admin.list_offsets(&latest, IsolationLevel::ReadCommitted).await.remove(&self.partition);

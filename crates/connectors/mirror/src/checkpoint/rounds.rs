@@ -1,4 +1,4 @@
-//! Translates the offsets of a task's groups, again and again.
+//! Periodically translates the committed offsets of a task's consumer groups.
 //!
 //! Source: `MirrorCheckpointTask`, `OffsetSyncStore`, `CheckpointStore`.
 //!
@@ -26,12 +26,12 @@ use crate::flow::{Flow, Side, cluster_id};
 use crate::formats::{Checkpoint, Start, has_other_target, is_of_replaced_task, read_sync, target_header};
 use crate::runs::{Pair, Runs, Translation};
 
-/// The runs of all partitions together, at 32 bytes each.
+/// The maximum number of offset runs across all partitions, at 32 bytes each.
 const MAX_RUNS: usize = 500_000;
 /// After this time, a round leaves further comparisons to the next one.
 const COMPARING_TIME: Duration = Duration::from_secs(10);
 
-/// What is known about an offset that no run covers.
+/// The progress of a log comparison for an offset that no sync covers.
 #[derive(Clone, Copy)]
 struct Search {
     start: Pair,
@@ -42,11 +42,10 @@ struct Search {
 /// The offsets that a group has committed in the source.
 type Positions = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
-/// What a round has found for one group.
 #[derive(Default)]
 struct Outcome {
     checkpoints: Vec<Checkpoint>,
-    /// The partitions in which its present offset has no checkpoint, not even an earlier one.
+    /// The number of partitions in which the group's offset has no checkpoint at all.
     untranslated: usize,
     has_error: bool,
 }
@@ -63,9 +62,9 @@ pub(super) struct Rounds {
     starts: HashMap<TopicPartition, Start>,
     /// The last checkpoint of each group for each partition of the target.
     written: HashMap<(String, TopicPartition), Pair>,
-    /// Those of this round, and those of the one before.
+    /// The searches of the current and of the previous round.
     searches: [HashMap<(TopicPartition, i64), Search>; 2],
-    /// It lasts for one round.
+    /// Kept for one round only.
     comparison: Option<Comparison>,
     comparing_time: Duration,
 }
@@ -112,7 +111,7 @@ impl Rounds {
                     self.context.warn(&self.flow.failure(Side::Target, &format!("commit for the group {group}"), &error).to_string());
                     has_error = true;
                 }
-                // A round that only emits says nothing about the commits, on which such groups depend.
+                // A round that only emits checkpoints does not show that offset commits work.
                 if !has_error && (commits || commit_interval.is_none()) {
                     progress.note_round(&group, now, untranslated);
                 }
@@ -146,8 +145,8 @@ impl Rounds {
                 return;
             }
             let Some((partition, new)) = read_sync(key, value, &record.headers) else { return };
-            // A task that wakes after it was replaced repeats only the records that it holds. A
-            // group that was moved to those would pass the successor's copies of all later ones.
+            // Ignore a zombie task's syncs. It rewrites only its buffered records, and a group
+            // moved to those would skip the successor's copies of all later ones.
             if is_of_replaced_task(&record.headers, record.offset, self.starts.entry(partition.clone()).or_default()) {
                 return;
             }
@@ -169,7 +168,7 @@ impl Rounds {
         self.read_syncs().await?;
         let committed = || positions.iter().flat_map(|(_, offsets)| offsets);
         let of_target: BTreeSet<_> = committed().map(|(partition, _)| self.flow.remote_partition(partition)).collect_set();
-        // A partition of the source that has no leader would hold up the round, so few are asked.
+        // Query as few source partitions as possible: a leaderless one would stall the round.
         let uncovered = committed().filter(|(partition, it)| !self.has_run_before(partition, it.offset));
         let of_source: BTreeSet<_> = uncovered.map(|(partition, _)| partition.clone()).collect_set();
         let (copies, originals) = (extents(&self.target, of_target).await, extents(&self.source, of_source).await);
@@ -234,13 +233,13 @@ impl Rounds {
         all
     }
 
-    /// `partitions` are the original and its copy.
+    /// `partitions` are the source and the target partition.
     async fn translate(&mut self, group: &str, partitions: [&TopicPartition; 2], offset: i64) -> Option<i64> {
         let (before, after) = match self.runs.get(partitions[0])?.translate(offset) {
             Translation::Exact(downstream) => return Some(downstream),
             Translation::Between { before, after } => (before, after),
         };
-        // The group's last checkpoint outlasts the syncs that compaction has removed.
+        // The group's last checkpoint outlives the syncs that compaction has removed.
         let last = self.written.get(&(group.to_owned(), partitions[1].clone())).copied();
         let last = last.filter(|last| last.upstream <= offset && after.is_some_and(|after| last.downstream <= after));
         let start = before.or(last)?;
@@ -266,18 +265,16 @@ impl Rounds {
             None => Comparison::connect(&self.flow).await?,
         };
         let result = comparison.advance(partitions, pair, offset).await;
-        // After an error its consumers may hold another, which would strike the next partition.
+        // After an error, its consumers may hold another one that would hit the next partition.
         self.comparison = result.is_ok().then_some(comparison);
         result.map_err(|error| self.flow.failure(Side::Target, &format!("compare {} with its original", partitions[1]), &error))
     }
 }
 
-/// Returns where a group with `offset` in the source continues in a copy that has the offsets
-/// `copy`. `last` is its last checkpoint.
+/// Returns a group's target offset, given the target's range `copy` and its `last` checkpoint.
 ///
-/// From the copy's start no group misses a record. But one that has read much would read it all
-/// again, so without a translation it goes there only if that repeats nothing, or if it has yet to
-/// read all that the source has.
+/// Without a translation, the target's start is safe but may repeat much. It is used only if that
+/// repeats nothing, or if the group has read none of the records that the source has.
 fn place(translated: Option<i64>, offset: i64, source_start: Option<i64>, copy: &Range<i64>, last: Option<Pair>) -> Option<i64> {
     if let Some(downstream) = translated {
         // An offset that retention has passed would send a consumer to the end by default.
@@ -294,7 +291,6 @@ async fn open(flow: &Flow, side: Side, topic: &str) -> Result<Reader> {
     Ok(reader)
 }
 
-/// Gets the key and the value of a record, and the record.
 type Visit<'a> = dyn FnMut(&[u8], &[u8], &ConsumerRecord) + Send + 'a;
 
 async fn read_to_end(flow: &Flow, side: Side, topic: &str, reader: &mut Reader, visit: &mut Visit<'_>) -> Result<()> {
@@ -317,7 +313,7 @@ mod tests {
     #[test]
     fn a_group_without_a_translation_goes_to_the_start_of_the_copy_unless_that_repeats_much() {
         let last = |upstream, downstream| Some(Pair { upstream, downstream });
-        // The copy is empty: it is new, retention has emptied it, or it was made again.
+        // The copy is empty: it is new, retention has emptied it, or it was re-created.
         assert_eq!(place(None, 0, Some(0), &(0..0), None), Some(0));
         assert_eq!(place(None, 50, None, &(7..7), None), Some(7));
         assert_eq!(place(None, 50, Some(0), &(0..0), last(50, 50)), Some(0));

@@ -1,11 +1,11 @@
-//! Decides which topic configs a copy gets, and which of its own it loses.
+//! Decides which topic configs to set on a remote topic, and which to remove.
 //!
 //! Source: `MirrorSourceConnector.targetConfig`, `DefaultConfigPropertyFilter`.
 //!
 //! Differs: Java never touches a config that the source takes from its broker's file. So a retention
-//! that is removed from such a topic stays on its copy for ever.
+//! that is removed from such a topic stays on its copy forever.
 //!
-//! Differs: a tiered copy stays tiered. To follow a source that is not would delete its remote records.
+//! Differs: tiering is never disabled on a remote topic, as that would delete tiered records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,20 +13,19 @@ use ottla_client::admin::{ConfigEntry, ConfigSource};
 
 use crate::flow::Flow;
 
-/// The configs that a copy is to have. `None` is the target's default.
+/// A remote topic's desired configs. `None` means the target's default.
 pub(super) type Wanted = BTreeMap<String, Option<String>>;
 
-/// What a connector remembers of one topic. Only by that can it tell a value that it has copied from
-/// one that a user has given the copy.
+/// Per-topic history, which distinguishes synced config values from those set by a user.
 #[derive(Default)]
 pub(super) struct Followed {
     /// The last value that the source had for each config, unless its broker's file gave it.
     values: BTreeMap<String, String>,
-    /// The configs that [`Followed::strays`] has returned.
+    /// The configs that [`Followed::strays`] has already reported.
     told: BTreeSet<String>,
 }
 
-/// A config that the copy has by itself, while the source has another value from its broker's file.
+/// A config set on the remote topic that differs from the source's static broker config.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Stray {
     pub(super) name: String,
@@ -50,7 +49,7 @@ fn keep_tiered(wanted: &mut Wanted, source: &[ConfigEntry], copy: Option<&[Confi
         _ if is_tiered(source) => {}
         Some(copy) if is_tiered(copy) => wanted.retain(|name, _| !name.starts_with("remote.") && !name.starts_with("local.retention.")),
         Some(_) => {}
-        // Without this consent, the target refuses to switch tiering off.
+        // Without this setting, the target rejects disabling tiering.
         None => _ = wanted.get_mut("remote.log.delete.on.disable").and_then(Option::take),
     }
 }
@@ -78,7 +77,7 @@ impl Followed {
         wanted
     }
 
-    /// Returns each config once that stays on the copy because nothing tells who has set it.
+    /// Returns, once each, the remote topic's configs that are kept as their origin is unknown.
     pub(super) fn strays(&mut self, flow: &Flow, source: &[ConfigEntry], copy: &[ConfigEntry]) -> Vec<Stray> {
         let mut strays = Vec::new();
         for entry in copied(flow, source).filter(|it| it.source == ConfigSource::StaticBrokerConfig) {
@@ -123,7 +122,7 @@ mod tests {
         let (short, of_broker) = (retention("60", DynamicTopicConfig), retention("1000", StaticBrokerConfig));
         let mut followed = Followed::default();
         assert_eq!(followed.wanted(&flow, &short, None)["retention.ms"].as_deref(), Some("60"));
-        // The first try to remove it may fail.
+        // The first attempt to remove it may fail.
         for _ in 0..2 {
             assert_eq!(followed.wanted(&flow, &of_broker, Some(&short))["retention.ms"], None);
             assert_eq!(followed.strays(&flow, &of_broker, &short), []);

@@ -1,6 +1,5 @@
-//! `MirrorSourceConnector`, which divides the source's partitions among its tasks. `target`
-//! prepares the topics with their `configs`, a `task` copies records, `syncs` notes where the copies
-//! are, and `progress` has the metrics.
+//! `MirrorSourceConnector`. `target` prepares topics and their `configs`, each `task` copies a
+//! share of the partitions, `syncs` writes offset syncs, and `progress` has the metrics.
 //!
 //! Source: `MirrorSourceConnector`.
 
@@ -29,13 +28,12 @@ use crate::topics::ensure_offset_syncs;
 const TOPICS: &str = "refresh.topics";
 const CONFIGS: &str = "sync.topic.configs";
 const ACLS: &str = "sync.topic.acls";
-/// How long a validation waits for the clusters. Without their answer the config passes, as in
-/// Java.
+/// If the clusters do not respond in this time, validation passes, as in Java.
 const VALIDATION_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct MirrorSource {
-    /// The topics that are being copied. It is `None` before the first look.
+    /// The topics being mirrored. `None` before the first refresh.
     topics: Option<PartitionCounts>,
     memory: Memory,
     /// When each activity last began.
@@ -87,7 +85,7 @@ impl Connector for MirrorSource {
         if self.topics.is_none() {
             clusters.check_worker(context).await?;
             let policy = config.string("replication.policy.class");
-            // Apache's class would rename topics such as device-heartbeats, whose names that of AWS keeps.
+            // Apache's class would rename topics such as device-heartbeats, unlike AWS's.
             if ![DEFAULT_POLICY, IDENTITY_POLICY, AWS_POLICY].contains(&policy) {
                 context.warn(&format!("{policy} runs as {IDENTITY_POLICY}; write that in replication.policy.class"));
             }
@@ -99,7 +97,7 @@ impl Connector for MirrorSource {
                 ensure_offset_syncs(&flow, &clusters.source, &clusters.target).await?;
             }
             self.topics = Some(clusters.prepare(&selected, &mut self.memory, context).await?);
-            // A look that fails stays due, so it is repeated before it counts as a stall.
+            // A failed refresh stays due, so it is retried before it counts as a stall.
             self.began.insert(TOPICS, began);
         }
         let (has_configs, has_acls) = (self.begin_if_due(&flow, CONFIGS), self.begin_if_due(&flow, ACLS));
@@ -125,7 +123,7 @@ impl Connector for MirrorSource {
 
     fn refresh_interval(&self, config: &Config) -> Option<Duration> {
         let left = |activity| Some(interval(config, activity)?.saturating_sub(self.began.get(activity)?.elapsed()));
-        // An activity that is overdue has met an error, and the clusters get a moment to recover.
+        // An overdue activity has just failed, so back off briefly.
         let pause = |left: Duration| if left.is_zero() { Duration::from_secs(1) } else { left };
         [TOPICS, CONFIGS, ACLS].into_iter().filter_map(left).min().map(pause)
     }

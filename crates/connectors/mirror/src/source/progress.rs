@@ -1,10 +1,8 @@
-//! The metrics of the partitions that a task copies, and of the topics that no task does.
+//! Replication metrics for each partition, and for selected topics that no task copies.
 //!
-//! Invariant: the source's ends are watched beside the task. So lag and staleness go on growing
-//! while the task has failed, or waits for its target.
+//! Invariant: end offsets are polled in the background, so lag grows even if the task is stuck.
 //!
-//! Source: `MirrorSourceMetrics`. Java has no lag and no staleness, and its values stand still when
-//! its task does.
+//! Source: `MirrorSourceMetrics`, which has no lag or staleness and freezes with its task.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,9 +22,9 @@ use crate::flow::{Flow, Side};
 use crate::window::{Spread, Window};
 
 const WATCH_PAUSE: Duration = Duration::from_secs(2);
-/// How long a partition without a leader may hold up the ends of the others.
+/// How long a leaderless partition may delay fetching the other end offsets.
 const WATCH_LIMIT: Duration = Duration::from_secs(5);
-/// It outlasts the longest usual transaction, whose records count only after its commit.
+/// Longer than a typical transaction, whose records count only after its commit.
 const STALL: Duration = Duration::from_secs(120);
 const MAX_ENDS: usize = 64;
 
@@ -39,14 +37,13 @@ macro_rules! gauge {
 const RECORDS: Gauge<'_> = gauge!("record", "The records that were copied.");
 const BYTES: Gauge<'_> = gauge!("byte", "The bytes of the values that were copied.");
 const AGE: Gauge<'_> = gauge!("record_age_ms", "The age of records when they were read.");
-const LATENCY: Gauge<'_> = gauge!("replication_latency_ms", "The age of records when the target had them.");
+const LATENCY: Gauge<'_> = gauge!("replication_latency_ms", "The age of records when the target acknowledged them.");
 const LAG: Gauge<'_> = gauge!("lag", "The offsets of the source that are not copied yet.");
-const STALENESS: Gauge<'_> = gauge!("staleness_ms", "The copy has all that the source had this long ago.");
+const STALENESS: Gauge<'_> = gauge!("staleness_ms", "The time since the target was last caught up with the source.");
 const LOST: Gauge<'_> = gauge!("lost_offsets", "The offsets that the source deleted before they were copied.");
 const LAST_COMMIT: Gauge<'_> = gauge!("last_commit_timestamp_seconds", "When the partition's position was last stored.");
 const UNCOPIED: Gauge<'_> = gauge!("uncopied_topics", "The selected topics of which no task copies all partitions.");
 
-/// One partition.
 pub(super) struct Lane {
     remote_topic: String,
     partition: String,
@@ -59,14 +56,14 @@ pub(super) struct Lane {
     /// The target has the copies of all records before this offset of the source.
     copied: Option<i64>,
     end: Option<i64>,
-    /// The ends that the copy has yet to reach, each with the time at which the source had it.
+    /// The source end offsets not yet replicated, each with the time it was observed.
     unreached: VecDeque<(Instant, i64)>,
-    /// The copy has all that the source had then. At first, it is when the task came here.
+    /// The target has everything that the source had at this time. Initially the task's start.
     complete_at: Instant,
-    /// The age of the first records that the task has read, until the copy reaches an end. Each new
-    /// topic replaces the tasks, and must not make a copy that is behind look fresh.
+    /// The age of the first records read, until an end offset is reached. Each new topic restarts
+    /// the tasks, which must not make a lagging partition look fresh.
     backlog_ms: Option<f64>,
-    /// When the copy last came further, or was complete.
+    /// When replication last advanced or was caught up.
     moved_at: Instant,
 }
 
@@ -90,14 +87,14 @@ impl Lane {
         }
     }
 
-    /// Notes records that were read, from this offset on.
+    /// Records a read that starts at the offset `first`.
     pub(super) fn note_read(&mut self, first: i64, ages: &Spread, now: Instant) {
         self.age.add(ages, now);
         self.copied.get_or_insert(first);
         self.backlog_ms.get_or_insert(ages.max().unwrap_or(0.0).max(0.0));
     }
 
-    /// Notes records that the target has.
+    /// Counts records that the target has acknowledged.
     pub(super) fn count(&mut self, records: usize, bytes: usize, ages: &Spread, now: Instant) {
         self.records.add(&Spread::of(records as f64), now);
         self.bytes.add(&Spread::of(bytes as f64), now);
@@ -113,7 +110,7 @@ impl Lane {
 
     fn note_end(&mut self, end: i64, seen_at: Instant) {
         self.end = Some(end);
-        // A later look at the same end says more, and a higher end is of records that are gone.
+        // A newer sample of the same end supersedes the old, and a higher end was truncated.
         self.unreached.retain(|(_, earlier)| *earlier < end);
         if self.unreached.len() >= MAX_ENDS {
             let mut index = 0..;
@@ -168,7 +165,7 @@ impl Progress {
     }
 }
 
-/// A failure is not reported here. The task meets it too, and staleness shows it.
+/// Errors are not reported here: the task hits them too, and staleness shows them.
 async fn watch_ends(progress: Weak<Progress>, client: ClientConfig, partitions: Vec<TopicPartition>) {
     let source = loop {
         match Admin::connect(&client).await {
@@ -219,11 +216,11 @@ impl Gauges for Progress {
     }
 }
 
-/// What the connector itself reports.
+/// The connector-level metrics: unmirrored topics and stalled topic refreshes.
 pub(super) struct Coverage {
     aliases: [String; 2],
     uncopied: AtomicUsize,
-    /// When the look for new topics counts as stalled. `None` if the flow looks only once.
+    /// When the topic refresh counts as stalled. `None` if refreshing is disabled.
     stalls_at: Mutex<Option<Instant>>,
 }
 
@@ -232,7 +229,7 @@ impl Coverage {
         Coverage { aliases, uncopied: AtomicUsize::new(0), stalls_at: Mutex::new(None) }
     }
 
-    /// Notes a look at the topics that has succeeded.
+    /// Records a successful topic refresh.
     pub(super) fn set(flow: &Flow, context: &Context, uncopied: usize) {
         let coverage = context.gauges(|| Coverage::new(flow.aliases()));
         coverage.uncopied.store(uncopied, Ordering::Relaxed);
@@ -254,7 +251,7 @@ impl Gauges for Coverage {
         report(UNCOPIED, &[("source", source), ("target", target)], self.uncopied.load(Ordering::Relaxed) as f64);
     }
 
-    /// Each look makes new connections, so it can fail while the tasks go on with their old ones.
+    /// Each refresh opens new connections, so it can fail while the tasks keep working.
     fn stall(&self) -> Option<&'static str> {
         self.has_stalled(Instant::now()).then_some("for two minutes it has failed to look for new topics; the log has the cause")
     }
@@ -298,7 +295,7 @@ mod tests {
         assert_eq!(state(&lane), (None, 0, 0));
         lane.advance(0, at(2));
         lane.note_end(20, at(3));
-        // A task that starts again and again from one offset does not move.
+        // Repeated restarts from the same offset are not progress.
         lane.advance(0, at(4));
         assert_eq!(state(&lane), (Some(20), 0, 0));
         lane.advance(15, at(5));
@@ -310,7 +307,7 @@ mod tests {
         (21..1000).for_each(|end| lane.note_end(end, at(500 + end as u64)));
         assert!(lane.unreached.len() <= MAX_ENDS);
         assert_eq!(state(&lane), (Some(979), 500, 500));
-        // The topic was made again.
+        // The topic was re-created.
         lane.advance(0, at(1600));
         lane.note_end(0, at(1601));
         assert_eq!(state(&lane), (Some(0), 1601, 1601));

@@ -1,4 +1,4 @@
-//! Writes offset syncs, which say where the copies of records are.
+//! Writes offset syncs, which map source offsets to target offsets.
 //!
 //! A sync that is lost only makes groups fall behind, so the records never wait long for one.
 //!
@@ -17,20 +17,20 @@ use crate::flow::{Flow, Side, cluster_id};
 use crate::formats::{start_header, sync_key, sync_value, target_header};
 use crate::runs::Run;
 
-/// How long a copy may stay without a sync.
+/// The maximum delay between copying a record and writing its offset sync.
 const MAX_DELAY: Duration = Duration::from_millis(500);
-/// The runs after which a sync is written whatever `offset.lag.max` says, which bounds its size.
+/// Forces a sync after this many runs, regardless of `offset.lag.max`, to bound its size.
 const MAX_RUNS: usize = 1000;
-/// How long a task that starts waits to learn where the topic of syncs ends.
+/// The timeout for fetching the offset-syncs topic's end offset at startup.
 const START_LIMIT: Duration = Duration::from_secs(5);
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
-/// How long syncs are left out after the producer has refused one.
+/// How long syncs are left out after the producer has rejected one.
 const BACKOFF: Duration = Duration::from_secs(10);
 
 struct Partition {
     key: Vec<u8>,
     /// The last run of the last sync, and those after it. Each sync repeats that run from its
-    /// start, so it outlasts the compaction of the earlier syncs.
+    /// start, so it outlives the compaction of the earlier syncs.
     runs: Vec<Run>,
     /// The records that no sync covers yet.
     unsynced: i64,
@@ -46,7 +46,7 @@ pub(super) struct Syncs {
     partitions: Vec<Partition>,
     flushed: Instant,
     resumes: Instant,
-    /// They hold one failure until the next flush reports it.
+    /// A channel that holds one failure until the next flush reports it.
     failure: mpsc::Sender<ClientError>,
     failures: mpsc::Receiver<ClientError>,
 }
@@ -76,7 +76,7 @@ impl Syncs {
         })
     }
 
-    /// Notes the copy of one record, and returns whether [`Syncs::send`] is due for its partition.
+    /// Records a copied record, and returns whether [`Syncs::send`] is due for its partition.
     pub(super) fn note(&mut self, index: usize, copy: Run) -> bool {
         let partition = &mut self.partitions[index];
         // Java translates no offset before the first sync.
@@ -134,7 +134,7 @@ impl Syncs {
     }
 }
 
-/// A failure is not reported here, because the first sync meets it too.
+/// Errors are not reported here, because the first sync hits them too.
 async fn end_of(admin: &Admin, topic: &str) -> Option<i64> {
     let partition = TopicPartition::new(topic, 0);
     let latest = [(partition.clone(), OffsetSpec::Latest)].into();

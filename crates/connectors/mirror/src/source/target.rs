@@ -22,7 +22,7 @@ use crate::topics::{not_created, replicas};
 /// The number of partitions of each topic, by its name in the source.
 pub(super) type PartitionCounts = BTreeMap<String, i32>;
 
-/// By the topics' names in the source.
+/// Keyed by source topic name.
 pub(super) type Memory = BTreeMap<String, Followed>;
 
 pub(super) struct Clusters<'a> {
@@ -36,7 +36,7 @@ impl<'a> Clusters<'a> {
         Ok(Clusters { flow, source: flow.admin(Side::Source).await?, target: flow.admin(Side::Target).await? })
     }
 
-    /// Refuses a worker that would write the records to another cluster than the target.
+    /// Rejects a worker that would write the records to another cluster than the target.
     pub(super) async fn check_worker(&self, context: &Context) -> Result<()> {
         let is_redirected = self.flow.config.is_set("producer.override.bootstrap.servers");
         let config = ClientConfig::builder(ClientKind::Admin).file(context.admin.clone()).build();
@@ -63,8 +63,7 @@ impl<'a> Clusters<'a> {
         if cluster_id(&self.source) != cluster_id(&self.target) {
             return Ok(names);
         }
-        // Clusters from one container image often have one id, but their topics have different
-        // ones.
+        // Compare topic ids, because clusters from one container image often share their id.
         let of_target: BTreeMap<_, _> = self.list(Side::Target).await?.into_iter().map(|it| (it.name, it.topic_id)).collect_map();
         if !all.iter().any(|topic| of_target.get(&topic.name) == Some(&topic.topic_id)) {
             return Ok(names);
@@ -126,7 +125,7 @@ impl<'a> Clusters<'a> {
         Ok(counts)
     }
 
-    /// Returns the topics whose copies now exist.
+    /// Creates remote topics, and returns the source topics that now have one.
     async fn create(&self, names: &[String], counts: &PartitionCounts, memory: &mut Memory, context: &Context) -> BTreeSet<String> {
         let (flow, key) = (self.flow, "replication.factor");
         let (mut topics, mut origins) = (Vec::new(), BTreeMap::new());
@@ -172,7 +171,7 @@ impl<'a> Clusters<'a> {
         for (resource, entries) in configs(&self.source, topics.keys().cloned().collect::<Vec<_>>()).await {
             let Some(entries) = self.readable(Side::Source, &resource, entries, context) else { continue };
             let remote = ConfigResource::topic(flow.remote_topic(&resource.name));
-            // Without the right to read them, all are written.
+            // Without permission to describe the target's configs, all are written.
             let present = of_target.remove(&remote).and_then(Result::ok);
             let followed = memory.entry(resource.name).or_default();
             let mut operations = Vec::new();
@@ -237,7 +236,7 @@ async fn configs(admin: &Admin, names: Vec<String>) -> Results<ConfigResource, V
     if resources.is_empty() { Results::new() } else { admin.describe_configs(&resources, None, false, false).await }
 }
 
-/// Only the flow writes to a copy, so nobody gets that right.
+/// Translates an ACL for the target. Write is never granted, as only the flow writes there.
 fn copy_of(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
     match (binding.entry.permission_type, binding.entry.operation) {
         _ if !flow.copies(&binding.pattern.name) => return None,

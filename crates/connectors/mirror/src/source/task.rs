@@ -1,10 +1,9 @@
-//! Copies the records of some partitions. Their bytes stay in the buffers of the fetch until the
-//! worker's producer takes them.
+//! Copies records from the assigned partitions. Their bytes stay in the fetch buffers until sent.
 //!
 //! Source: `MirrorSourceTask`.
 //!
-//! Differs: a stored offset also has the id of its topic, so a task notices a topic that was made
-//! again while it was down. Java reads only `offset`. That may be of a marker after the last record.
+//! Differs: stored offsets include the topic id, to detect a topic re-created while the task was
+//! down. Java reads only `offset`, which may point at a transaction marker.
 
 mod held;
 
@@ -34,11 +33,11 @@ use crate::window::Spread;
 pub(super) const ASSIGNED: &str = "task.assigned.partitions";
 const TOPIC_ID: &str = "topic_id";
 const LONGEST_POLL: Duration = Duration::from_millis(500);
-/// The time before the log gets the same error of the consumer again.
+/// The minimum interval between logging the same consumer error.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
-/// How often the metrics learn the positions of the partitions without records.
+/// How often the metrics are updated with the positions of idle partitions.
 const POSITIONS_PAUSE: Duration = Duration::from_secs(1);
-/// How long a task that starts waits to learn whether its copies have records.
+/// The timeout for checking at startup whether the remote topics already have records.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
 struct Partition {
@@ -57,7 +56,7 @@ struct Partition {
 /// Records of one partition that have consecutive offsets, and are on their way to the target.
 struct Span {
     index: usize,
-    /// As [`Run::from`].
+    /// See [`Run::from`].
     from: i64,
     upstream: i64,
     count: usize,
@@ -72,7 +71,7 @@ pub(super) struct Task {
     partitions: Vec<Partition>,
     indexes: HashMap<TopicPartition, usize>,
     in_flight: VecDeque<Vec<Span>>,
-    /// The partitions whose copies the target refuses, and when to read them again.
+    /// The partitions whose records the target rejects, and when to resume them.
     held: Vec<(usize, Instant)>,
     syncs: Option<Syncs>,
     schema: SchemaRef,
@@ -127,7 +126,7 @@ impl Task {
         Ok(task)
     }
 
-    /// Returns the partitions that begin at their starts for lack of an offset.
+    /// Seeks to the stored offsets. Returns the partitions without one that start at the beginning.
     async fn seek_to_stored(&mut self, offsets: &Offsets) -> Result<Vec<TopicPartition>, ConsumerError> {
         let mut new = Vec::new();
         for index in 0..self.partitions.len() {
@@ -183,7 +182,7 @@ impl Task {
         self.consumer.seek_to_beginning(std::slice::from_ref(id))
     }
 
-    /// Finds out why the source no longer has a position, says so, and goes on with what it has.
+    /// Handles an out-of-range position: reports the cause, and resumes at an available offset.
     async fn recover(&mut self, id: &TopicPartition, diverges_at: Option<i64>) -> Result<(), ConsumerError> {
         let Some(&index) = self.indexes.get(id) else { return Ok(()) };
         self.consumer.cluster().expire_topic(&id.topic);
@@ -298,9 +297,8 @@ impl Task {
         }
     }
 
-    /// Only the consumer knows of the markers and aborted records that it has passed, which would
-    /// otherwise count as lag, and as lost once retention has taken them. `offsets` gets those after
-    /// them.
+    /// Advances `offsets` past the transaction markers and aborted records that the consumer
+    /// skipped. They would otherwise count as lag, and as lost once retention deletes them.
     async fn note_positions(&mut self, offsets: &mut Offsets) -> Result<(), ConsumerError> {
         self.positions_due = Instant::now() + POSITIONS_PAUSE;
         let busy: BTreeSet<usize> = self.in_flight.iter().flatten().map(|span| span.index).collect_set();
@@ -323,7 +321,7 @@ impl Task {
 }
 
 /// Warns if records are about to be copied after those of a flow whose offsets this one lacks. It
-/// cannot refuse, because a task that was killed before its first commit looks the same.
+/// cannot reject, because a task that was killed before its first commit looks the same.
 async fn warn_of_earlier_copies(flow: &Flow, context: &Context, partitions: &[TopicPartition], offsets: &Offsets) {
     let Ok(target) = flow.admin(Side::Target).await else { return };
     let mut copies = extents(&target, partitions.iter().map(|id| flow.remote_partition(id)).collect()).await;
@@ -358,7 +356,7 @@ impl SourceTask for Task {
         if !passed.offsets.is_empty() {
             return Ok(passed);
         }
-        // The worker reports copies only between polls, and their syncs should not wait for that.
+        // Acknowledgements are reported only between polls, which must not delay the syncs.
         let longest = if self.in_flight.is_empty() { LONGEST_POLL } else { LONGEST_POLL / 10 };
         match self.consumer.poll(self.flow.config.millis("consumer.poll.timeout.ms").min(longest)).await {
             Ok(records) => Ok(self.convert(records)),
@@ -377,8 +375,7 @@ impl SourceTask for Task {
                 let Some(written) = written.filter(|it| it.partition == self.partitions[index].id.partition && it.offset >= 0) else {
                     continue;
                 };
-                // An earlier flow may have copied the skipped records, and a group must not pass
-                // them.
+                // An earlier flow may have copied the skipped records, which groups still need.
                 if std::mem::take(&mut self.partitions[index].skips_old) && written.offset > 0 {
                     from = upstream;
                 }

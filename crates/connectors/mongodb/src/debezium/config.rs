@@ -104,10 +104,10 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("cursor.max.await.time.ms", Int, "The longest wait for events; at most 200 counts.").default("0").at_least(0),
     ConfigKey::new(PIPELINE, Text, "The stages that filter and change the events.")
         .check(|text| stages(text).map(drop).map_err(|error| error.to_string())),
-    ConfigKey::new("cursor.pipeline.order", Text, "Where they stand beside the connector's own filter.")
+    ConfigKey::new("cursor.pipeline.order", Text, "The order of these stages relative to the connector's own filter.")
         .default("internal_first")
         .one_of(&["internal_first", "user_first", "user_only"]),
-    ConfigKey::new(OVERSIZE, Text, "What an event above 16 MB does.").default("fail").one_of(&["fail", "skip", "split"]),
+    ConfigKey::new(OVERSIZE, Text, "How to handle an event above 16 MB.").default("fail").one_of(&["fail", "skip", "split"]),
     ConfigKey::new(THRESHOLD, Int, "The bytes of a document above which skip leaves out its event.").default("0").at_least(0),
     ConfigKey::new("schema.history.internal.kafka.bootstrap.servers", Text, NO_HISTORY),
     ConfigKey::new("database.history.kafka.bootstrap.servers", Text, NO_HISTORY),
@@ -151,7 +151,7 @@ pub(super) fn has_pipeline(config: &Config) -> bool {
     stages(config.string(PIPELINE)).is_ok_and(|stages| !stages.is_empty())
 }
 
-/// Returns what a user does about a snapshot that would send what the pipeline keeps from the stream.
+/// Returns the advice for a snapshot that would emit data that the pipeline filters out.
 pub(super) fn pipeline_advice(name: &str) -> String {
     format!(
         "{PIPELINE} applies only to changes, so a snapshot would send what it leaves out: list {name} in {OVERRIDES}, set \
@@ -191,7 +191,7 @@ pub(super) fn overrides(config: &Config) -> Result<HashMap<Namespace, Document>,
     listed.iter().filter(|name| !name.is_empty()).map(entry).collect()
 }
 
-/// Returns what is wrong with the keys together.
+/// Validates the constraints between keys.
 pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
     let mut problems = Vec::new();
     let mut add = |key: &str, message: Option<String>| problems.extend(message.map(|message| ConfigProblem::new(key, message)));
@@ -216,7 +216,7 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
     problems
 }
 
-/// Connects and logs in. What the connection string says comes before the other keys.
+/// Connects and authenticates. The connection string takes precedence over other keys.
 pub(super) async fn connect(config: &Config) -> Result<Connection> {
     let (mut options, mut login) = (connection::options(config, URI).await?, URI);
     if let Some(user) = config.optional("mongodb.user") {

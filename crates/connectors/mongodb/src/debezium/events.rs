@@ -1,4 +1,4 @@
-//! Makes Debezium's records of documents and change events.
+//! Converts documents and change events to Debezium's records.
 //!
 //! Source: `MongoDbSchema`, `MongoDbCollectionSchema`, `MongoDbSourceInfoStructMaker`.
 
@@ -21,9 +21,9 @@ use crate::losses::Losses;
 use crate::scope::Namespace;
 use crate::task::Format;
 
-/// The type of the event that stands for one that `cursor.oversize.handling.mode=skip` leaves out.
+/// The type of the stub that replaces an event skipped by `cursor.oversize.handling.mode`.
 pub(super) const OVERSIZED: &str = "oversized";
-/// Temporary collections come and go without end, so what is known of collections has a limit.
+/// Bounds the collection cache, since temporary collections can appear without end.
 const MAX_COLLECTIONS: usize = 10_000;
 const ENABLE_IMAGES: &str = "enable changeStreamPreAndPostImages with collMod";
 
@@ -72,7 +72,6 @@ impl Schemas {
     }
 }
 
-/// A captured collection.
 struct Collection {
     name: String,
     topic: Arc<str>,
@@ -163,7 +162,7 @@ impl Envelopes {
         Ok(Collection { name, topic, key, envelope, fields: Fields::of(&self.rules, namespace)? })
     }
 
-    /// Returns an event's `source`. A copied document has the present for its time.
+    /// Returns an event's `source`. Snapshot documents get the current time.
     fn source(&self, namespace: &Namespace, event: &Document, snapshot: Snapshot) -> Value {
         let time = event.get_timestamp("clusterTime").ok();
         let wall_time = event.get_datetime("wallTime").ok().map(|moment| moment.timestamp_millis());
@@ -216,7 +215,7 @@ impl Envelopes {
         Ok(structure(&self.schemas.update, vec![list("removedFields", &removal), updated, list("truncatedArrays", &truncation)]))
     }
 
-    /// Enters the documents that `capture.mode` asks for and an event lacks.
+    /// Records in the ledger the missing pre- and post-images that `capture.mode` requires.
     fn check_images(&self, op: &str, change: &Change, collection: &Collection, event: &Document) {
         let missing = |kind, side, cure: String| {
             let problem = format!("MongoDB has kept no image of a document, so an event's {side} is null");
@@ -311,7 +310,7 @@ impl Format for Envelopes {
         if let Some(filter) = self.overrides.get(namespace) {
             return Ok(vec![doc! {"$match": filter}]);
         }
-        // The lists ignore case, so a name that nearly fits would publish what its filter is to leave out.
+        // The lists ignore case, so a name in another case would be captured without its filter.
         match self.overrides.keys().find(|listed| listed.to_string().eq_ignore_ascii_case(&namespace.to_string())) {
             Some(listed) => Err(ConnectError::config(format!("{} has {listed}: write the name as {namespace}", config::OVERRIDES))),
             None => Ok(Vec::new()),

@@ -22,11 +22,11 @@ pub(super) struct Rule {
     namespaces: Pattern,
     /// The names that lead to the field. It is never empty.
     path: Vec<String>,
-    /// Without one, the field is left out.
+    /// `None` excludes the field.
     new_name: Option<String>,
     entry: String,
-    /// Whether this is how the entry reads if it lacks the database's name. A document that has this
-    /// field is then an error, because the entry would let it through.
+    /// Whether this rule is the entry's reading without a database name. A document that has this
+    /// field is then an error, because the entry as written would not hide it.
     lacks_database: bool,
 }
 
@@ -67,17 +67,17 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
     Ok(all)
 }
 
-/// How the path of an update, such as `items.0.price`, lies to a rule's field.
+/// How an update's path, such as `items.0.price`, relates to a rule's field.
 enum Reach<'a> {
     Apart,
-    /// It ends above the field, to which these names still lead.
+    /// The path is an ancestor of the field. Holds the remaining segments.
     Above(&'a [String]),
-    /// It ends at or below the field, and has this name from now on, if any.
+    /// The path is the field or inside it. Holds the new path, or `None` if excluded.
     Changed(Option<String>),
 }
 
 impl Rule {
-    /// Is called when the field is there.
+    /// Called when the field is present. Fails if the entry lacks the database name.
     fn check_database(&self) -> Result<()> {
         if !self.lacks_database {
             return Ok(());
@@ -158,7 +158,7 @@ impl Fields {
         for rule in rules {
             own.extend(rule.namespaces.is_match(&name).map_err(ConnectError::config)?.then(|| rule.clone()));
         }
-        // An entry that fits the collection as it is written has its database's name.
+        // An entry that matches the collection as written does include the database name.
         let (mut own, mut misread): (Vec<Rule>, Vec<Rule>) = own.into_iter().partition(|rule| !rule.lacks_database);
         misread.retain(|rule| own.iter().all(|fitting| fitting.entry != rule.entry));
         own.extend(misread);

@@ -21,10 +21,9 @@ const COLLECTION_LISTS: [&str; 3] = [INCLUDES, "collection.exclude.list", SNAPSH
 /// The types of the events that become records, with Debezium's codes for them.
 const OPERATIONS: [(&str, &str); 4] = [("insert", "c"), ("update", "u"), ("replace", "u"), ("delete", "d")];
 
-/// An entry of a list.
 struct Name {
     written: String,
-    /// It is for whole names, and Java and MongoDB both read it.
+    /// A regular expression for whole names, valid in both Java and MongoDB.
     expression: String,
     pattern: Pattern,
 }
@@ -68,7 +67,7 @@ impl Names {
         self.0.iter().try_fold(false, |is_found, own| Ok(is_found || own.matches(name)?))
     }
 
-    /// Returns the server's test of a name.
+    /// Returns the server-side expression that matches `name` against the list.
     fn test(&self, name: &Bson) -> Document {
         let one = |Name { expression, .. }: &Name| doc! {"$regexMatch": {"input": name, "regex": format!(r"\A(?:{expression})\z")}};
         doc! {"$or": self.0.iter().map(one).collect::<Vec<_>>()}
@@ -99,18 +98,17 @@ impl Selection {
     }
 }
 
-/// Returns whether MongoDB fills a collection only to rename it. Its documents belong to another
-/// collection, whose filters they would escape.
+/// Returns whether MongoDB fills a collection only to rename it, which would bypass filters.
 fn is_temporary(collection: &str) -> bool {
     let purpose = collection.strip_prefix("tmp").and_then(|rest| rest.get(5..)).unwrap_or_default();
     collection.starts_with("tmp.agg_out.") || purpose == ".renameCollection" || purpose.starts_with(".convertToCapped.")
 }
 
-/// The entries of the lists that do not choose what their writer has meant.
+/// The list entries that probably do not match what the user intended.
 #[derive(Default)]
 pub(super) struct Misses {
     pub(super) found: Vec<Discrepancy>,
-    /// A collection may still be created for these.
+    /// Entries that match nothing yet, but may match a future collection.
     pub(super) warnings: Vec<String>,
 }
 
@@ -138,8 +136,7 @@ impl Misses {
         Ok(misses)
     }
 
-    /// Adds the views that an entry names, and returns whether it does. An open end, as in
-    /// `shop\..*`, does not name them.
+    /// Reports the views that an entry names, other than by an open pattern like `shop\..*`.
     fn add_views(&mut self, name: &Name, views: &[Namespace]) -> Result<bool> {
         let start = self.found.len();
         for view in views {

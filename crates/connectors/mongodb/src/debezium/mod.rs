@@ -140,7 +140,7 @@ fn pipeline(config: &Config) -> Result<Vec<Document>> {
     Ok(pipeline)
 }
 
-/// Debezium lets the server drop a large event. Here a small one takes its place, for the ledger.
+/// Debezium drops an oversized event. Here a stub replaces it, so the ledger can record it.
 fn without_large_documents(threshold: i64) -> Document {
     let is_large = |field: &str| doc! {"$gt": [{"$bsonSize": field}, threshold]};
     let stand_in = doc! {"_id": "$_id", "ns": "$ns", "clusterTime": "$clusterTime", "operationType": OVERSIZED};

@@ -58,7 +58,7 @@ pub(super) fn offset(token: &Document, is_copying: bool) -> Result<JsonMap> {
     Ok(offset)
 }
 
-/// Returns the connector's position. Older releases have also named the replica set or the shard.
+/// Returns the stored position. Older releases also keyed it by replica set or shard.
 pub(super) fn stored(prefix: &str, offsets: &Offsets) -> Result<Option<Position>> {
     if let Some(offset) = offsets.get(&partition(prefix)) {
         return Position::of(offset).map(Some);

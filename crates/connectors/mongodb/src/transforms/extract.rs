@@ -1,8 +1,8 @@
-//! `ExtractNewDocumentState`, which makes a struct of the document in a change event.
+//! `ExtractNewDocumentState`, which converts a change event's document to a struct.
 //!
 //! Source: `ExtractNewDocumentState`, `DefaultDeleteHandlingStrategy`.
 //!
-//! Differs: a header marks a whole document, so that a sink can clear the fields that it has lost.
+//! Differs: a header marks whole documents, so that a sink can clear removed fields.
 
 use std::collections::HashMap;
 
@@ -105,7 +105,7 @@ impl ExtractNewDocumentState {
         })
     }
 
-    /// Notes a collection that has both ObjectIds and their digits as strings, which get equal keys.
+    /// Reports a collection that mixes ObjectIds and hex strings, whose keys can collide.
     fn check_id(&mut self, id: &Bson, table: &str) {
         let is_object_id = match id {
             Bson::ObjectId(_) => true,

@@ -23,7 +23,7 @@ pub(crate) fn plugins() -> [Plugin; 2] {
     ]
 }
 
-/// Makes another transform, to which one of these leaves a part of its work.
+/// Instantiates another transform to delegate to.
 fn delegate(plugins: &[Plugin], class: &str, properties: &Properties) -> Result<Box<dyn Transformation>> {
     match plugins.iter().map(Plugin::facts).find(|plugin| plugin.class == class).map(|plugin| (plugin.config_def, &plugin.factory)) {
         Some((config_def, Factory::Transformation(make))) => make(&config_def().parse(properties)?),

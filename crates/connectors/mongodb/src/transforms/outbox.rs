@@ -1,4 +1,4 @@
-//! `MongoEventRouter`, which turns an outbox's document into a row, and leaves that to `EventRouter`.
+//! `MongoEventRouter`, which converts an outbox document to a row for `EventRouter`.
 //!
 //! Source: `MongoEventRouter`, `MongoEventRouterConfigDefinition`.
 
@@ -99,7 +99,7 @@ impl MongoEventRouter {
         Ok((schema.clone(), Struct::new(schema, values).into()))
     }
 
-    /// Returns an insert's event with a row in place of its text.
+    /// Returns the insert event with its JSON string replaced by a struct.
     fn with_row(&mut self, event: Struct, table: &str) -> Result<Data> {
         let (mut schema, mut values) = (Schema::clone(event.schema()), event.into_values());
         let mut fields = schema.fields().to_vec();

@@ -1,4 +1,4 @@
-//! Makes a struct of a document, with a schema that fits this one document.
+//! Converts a document to a struct, with a schema inferred from that document alone.
 //!
 //! Source: `MongoDataConverter`.
 //!
@@ -11,8 +11,8 @@ use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
 use ottla_connector_capture::Adjustment;
 
-/// The most bytes that the names of a document's schemas and the values of its structs may take.
-/// Each document in an array gets the fields of all others, so they can grow with the square.
+/// The size limit for a document's schema names and struct values. They can grow quadratically,
+/// because each document in an array gets the fields of all the others.
 const MAX_BYTES: usize = 128 << 20;
 const KEEP_JSON: &str = "read the JSON in the event's after, without the transform";
 
@@ -102,7 +102,7 @@ impl Budget {
     }
 }
 
-/// The type that all values in one place of a document fit.
+/// The inferred type of all values at one path of a document.
 #[derive(PartialEq)]
 enum Shape {
     Null,
@@ -130,7 +130,7 @@ impl Shape {
         }
     }
 
-    /// Makes room for one more value.
+    /// Widens the type to fit `value` too.
     fn widen(&mut self, value: &Bson) -> Result<()> {
         if matches!((&*self, value), (Shape::Null, _) | (Shape::Scalar(Type::Int32), Bson::Int64(_) | Bson::Double(_))) {
             *self = Shape::of(value);

@@ -1,7 +1,6 @@
-//! The foreign keys by which a change of one table changes a captured one.
+//! Tracks cascading foreign keys that can change a captured table.
 //!
-//! InnoDB carries them out below the binlog, which therefore has only the parent's rows. It does
-//! not tell whether those had children.
+//! InnoDB's cascades bypass the binlog, which does not even show whether a parent had children.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,18 +13,18 @@ use super::binlog::{Decoded, Images, Operation, TableMap, checks_foreign_keys, o
 use super::catalog::Catalog;
 use super::definition::{ForeignKey, Reaction, has_name, same_name};
 
-/// A foreign key that reacts to its parent.
+/// A foreign key with a cascading action.
 pub(super) struct Link {
     child: TableId,
     is_captured: bool,
     key: ForeignKey,
     /// The columns of the child's own key.
     child_key: Vec<String>,
-    /// Where the parent's rows have the columns that it refers to, if that is known.
+    /// The indexes of the referenced columns in the parent's rows, if known.
     parent_places: Option<Vec<usize>>,
 }
 
-/// Rows of a parent have gone, or have changed in the columns that a link refers to.
+/// A delete of parent rows, or an update of the columns that a foreign key references.
 #[derive(Clone)]
 pub(super) struct Cascade {
     link: Arc<Link>,
@@ -49,7 +48,7 @@ impl Cascade {
 pub(super) struct Cascades(HashMap<TableId, Vec<Arc<Link>>>);
 
 impl Cascades {
-    /// `counts` says which keys the server has.
+    /// `counts` selects the foreign keys that exist on the server.
     pub(super) fn new(
         catalog: &Catalog,
         captures: impl Fn(&TableId) -> Result<bool>,
@@ -96,7 +95,7 @@ impl Cascades {
         cascades.filter(|cascade| cascade.reaction() != Reaction::Nothing)
     }
 
-    /// Returns what an event with rows of `parent` sets off.
+    /// Returns the cascades triggered by a row event of `parent`.
     pub(super) fn set_off(&self, parent: &TableId, map: &TableMap, event_type: u8, event: &[u8]) -> Vec<Cascade> {
         let is_delete = match operation(event_type) {
             Some(operation @ (Operation::Update | Operation::Delete)) if checks_foreign_keys(event) => operation == Operation::Delete,
@@ -117,7 +116,7 @@ impl Cascades {
         cascades
     }
 
-    /// Returns what a cascade, and each that it sets off in turn, may have done to captured tables.
+    /// Returns the unlogged changes that a cascade may transitively cause in captured tables.
     pub(super) fn discrepancies(&self, first: &Cascade, has_rows: impl Fn(&TableId) -> bool, events: &Events) -> Result<Vec<Discrepancy>> {
         let (mut cascades, mut done, mut found) = (vec![first.clone()], 0, Vec::new());
         while let Some(cascade) = cascades.get(done).cloned() {

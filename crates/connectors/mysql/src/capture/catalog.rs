@@ -1,4 +1,4 @@
-//! The definitions of all tables at one place in the binlog, and how a statement changes them.
+//! The definitions of all tables at one binlog position, and how DDL statements change them.
 //!
 //! Invariant: a definition is right or unknown. A statement that does not fit what is known makes
 //! its table unknown. A table that the catalog lacks may still exist, so it stays in the catalog as
@@ -13,7 +13,7 @@ use super::ddl::{Body, Changes, NewColumn, Outcome, Parsed, Place, Statement, Tr
 use super::definition::{ColumnDefinition, ForeignKey, Kind, PRIMARY, TableDefinition, has_name, same_encoding, same_name};
 
 const ABSENT: &str = "the schema history does not have it";
-/// Older releases took the definition in such a statement for the table's.
+/// Older releases wrongly treated such a statement's definition as the table's.
 pub(super) const MISREAD: &str = "the schema history has only a CREATE TABLE IF NOT EXISTS that found it there";
 
 /// A definition, or why it is unknown.
@@ -107,7 +107,7 @@ impl Catalog {
         self.tables.insert(id.clone(), known);
     }
 
-    /// Returns what a table is after a statement that makes it, or that may have found it there.
+    /// Returns a table's definition after a CREATE, which may have been a no-op.
     fn created(&self, id: &TableId, body: &Body, condition: Option<Outcome>) -> Known {
         match (condition, self.tables.get(id)) {
             (Some(Outcome::Untold), Some(Err(reason))) if reason == ABSENT => return Err(MISREAD.to_owned()),
@@ -131,7 +131,7 @@ impl Catalog {
     fn rename(&mut self, old: &TableId, new: &TableId) {
         let mut known = self.table(old);
         self.tables.remove(old);
-        // The names that the server has given to foreign keys follow the table's.
+        // Server-generated foreign key names are renamed with the table.
         for key in known.iter_mut().flat_map(|table| &mut Arc::make_mut(table).foreign_keys) {
             if let Some(number) = key.name.strip_prefix(&key_prefix(old)) {
                 key.name = key_prefix(new) + number;
@@ -161,7 +161,7 @@ impl Catalog {
         children.flat_map(|table| &mut Arc::make_mut(table).foreign_keys).filter(|key| key.parent == *parent)
     }
 
-    /// Returns what a statement makes of a table, and the new name of each old column that remains.
+    /// Returns the altered definition, and the new name of each old column that remains.
     pub(super) fn changed(
         &self,
         id: &TableId,
@@ -177,8 +177,8 @@ impl Catalog {
         let is_versioned = changes.is_versioned.unwrap_or(old.is_versioned);
         let mut table = TableDefinition { charset, is_versioned, is_sequence: old.is_sequence, ..TableDefinition::default() };
         let new_names = change_columns(old, changes, &mut table)?;
-        // MySQL keeps the key that it has generated in the first place, whatever FIRST says. A
-        // definition does not tell that column from a user's of the same name.
+        // MySQL keeps its generated invisible primary key first, regardless of FIRST. A definition
+        // cannot distinguish it from a user's column of the same name.
         let row_id = |table: &TableDefinition| table.place_of("my_row_id");
         if row_id(old) == Some(0) && row_id(&table) > Some(0) {
             return Err("a statement puts a column before my_row_id, which the server may keep first".to_owned());
@@ -197,8 +197,7 @@ impl Catalog {
             column.set_charset(&charset);
         }
         if changes.converted.is_some() {
-            // MariaDB's JSON is text, and is converted too. MySQL's has a binary form, which needs no
-            // character set.
+            // MariaDB's JSON is text, and is converted too. MySQL's is binary.
             for column in table.columns.iter_mut().filter(|column| column.kind == Kind::Json) {
                 column.charset = resolved(&changes.converted);
             }
@@ -210,7 +209,7 @@ impl Catalog {
     }
 }
 
-/// Notes what the rows that are older than the statement may differ in from their copy.
+/// Tracks added and former columns, in which older rows may differ from their copies.
 fn remember_columns(old: &TableDefinition, table: &mut TableDefinition) {
     if old.columns.is_empty() {
         return;
@@ -224,7 +223,7 @@ fn remember_columns(old: &TableDefinition, table: &mut TableDefinition) {
     table.former_columns = names.filter(|name| table.place_of(name).is_none()).cloned().collect();
 }
 
-/// The name that the server gives to a foreign key has a number after this.
+/// Returns the prefix of server-generated foreign key names.
 fn key_prefix(table: &TableId) -> String {
     format!("{}_ibfk_", table.name)
 }
@@ -274,7 +273,7 @@ fn change_columns(old: &TableDefinition, changes: &Changes, table: &mut TableDef
             None if table.place_of(name).is_some() => return Err(format!("a statement adds the column {name}, which is there already")),
             None => table.columns.len(),
             Some(former) if new.is_conditional && old.place_of(former).is_none() => continue,
-            // MariaDB can change a column that the same statement has added. It then adds it anew.
+            // MariaDB can change a column added by the same statement, and then re-adds it.
             Some(former) => {
                 let is_first = changes.columns.iter().find(|it| replaces(it, former)).is_some_and(|it| std::ptr::eq(it, new));
                 let is_old = is_first && old.place_of(former).is_some_and(|place| new_names[place].is_some());

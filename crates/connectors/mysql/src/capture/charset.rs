@@ -12,7 +12,7 @@ pub(super) enum Charset {
     /// The WHATWG's variant of this ISO 8859 has letters where the server has control characters.
     Iso(&'static Encoding),
     Other(&'static Encoding),
-    /// The server has other characters for some codes.
+    /// An encoding with the code ranges that the server maps differently.
     Except(&'static Encoding, &'static [Run]),
 }
 
@@ -52,7 +52,7 @@ impl Charset {
         }))
     }
 
-    /// Also returns whether all bytes were characters.
+    /// Decodes bytes, and also returns whether they were all valid.
     pub(super) fn decode_exactly(self, bytes: &[u8]) -> (String, bool) {
         const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
         match self {
@@ -114,7 +114,7 @@ fn decode_except(encoding: &'static Encoding, runs: &[Run], bytes: &[u8]) -> Str
 }
 
 fn exception(encoding: &'static Encoding, runs: &[Run], code: u32) -> Option<char> {
-    // The last ten rows of each plane of EUC-JP are the user's own characters.
+    // The last ten rows of each EUC-JP plane are user-defined characters.
     if let (true, [_, plane, row @ 0xf5..=0xfe, cell @ 0xa1..=0xfe]) = (encoding == encoding_rs::EUC_JP, code.to_be_bytes()) {
         return char::from_u32(0xe000 + (u32::from(row - 0xf5) + if plane == 0 { 0 } else { 10 }) * 94 + u32::from(cell - 0xa1));
     }

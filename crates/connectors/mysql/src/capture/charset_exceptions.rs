@@ -1,4 +1,4 @@
-//! The codes that a server reads otherwise than the WHATWG's encodings do.
+//! The character codes that the server maps differently from the WHATWG encodings.
 //!
 //! Source: what `CONVERT(… USING utf8mb4)` returns for each code.
 
@@ -70,7 +70,7 @@ pub(super) const UJIS: &[Run] = &[
     (0x8fa2b7, 0x7e, 1),
 ];
 
-/// No half of a code of four bytes is among these.
+/// None of these codes is half of a four-byte code.
 #[rustfmt::skip]
 pub(super) const GB18030: &[Run] = &[
     (0xa3a0, 0xe5e5, 1), (0xa6d9, 0xe78d, 7), (0xa6ec, 0xe794, 2), (0xa6f3, 0xe796, 1), (0xfe59, 0xe81e, 1), (0xfe61, 0xe826, 1),

@@ -14,7 +14,7 @@ use crate::connection::{LARGEST_PACKET, Options, TlsMode};
 pub(super) const KAFKA_HISTORY: &str = "io.debezium.storage.kafka.history.KafkaSchemaHistory";
 pub(super) const FILE_HISTORY: &str = "io.debezium.storage.file.history.FileSchemaHistory";
 const SYSTEM_DATABASES: [&str; 4] = ["mysql", "performance_schema", "sys", "information_schema"];
-/// The longest that the server's time limits can be.
+/// The maximum value of the server's timeouts.
 const YEAR_SECONDS: i64 = 31_536_000;
 
 const SNAPSHOT_MODES: &[&str] =
@@ -24,8 +24,8 @@ const TIME_MODES: &[&str] = &["adaptive_time_microseconds", "connect", "isostrin
 const FAILURE_MODES: &[&str] = &["fail", "warn", "skip", "ignore"];
 const ALL_SOURCES: &str = "the transactions of all servers are captured";
 const ONLY_PEM: &str = "the store must be a PEM file without a password";
-const ANY_ZONE: &str = "Any zone is right: the connector reads a TIMESTAMP in UTC.";
-const NO_WAITS: &str = "A limit that is never reached: the history is read to its end without pauses.";
+const ANY_ZONE: &str = "Has no effect: the connector reads a TIMESTAMP in UTC.";
+const NO_WAITS: &str = "Has no effect: the history is read to its end without pauses.";
 
 macro_rules! client_secrets {
     ($($client:literal),*) => {&[$(
@@ -68,20 +68,20 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("binlog.net.write.timeout", Long, "The seconds that the server waits for a paused task. 0 is a year.")
         .default("0")
         .between(0, YEAR_SECONDS),
-    ConfigKey::new("binlog.buffer.size", Int, "Any size is right: rows that may be rolled back are always held.").default("0").at_least(0),
+    ConfigKey::new("binlog.buffer.size", Int, "Has no effect: rows that may be rolled back are always buffered.").default("0").at_least(0),
     ConfigKey::new("snapshot.mode", Text, "When the tables are read.").default("initial").one_of(SNAPSHOT_MODES),
     ConfigKey::new("snapshot.locking.mode", Text, "How long a snapshot stops writers.").default("minimal").one_of(LOCKING_MODES),
     ConfigKey::new("snapshot.lock.timeout.ms", Long, "How long a snapshot waits for a lock.").default("10000").at_least(0),
-    ConfigKey::new("min.row.count.to.stream.results", Int, "Any count is right: all rows are streamed.").default("1000").at_least(0),
+    ConfigKey::new("min.row.count.to.stream.results", Int, "Has no effect: all rows are streamed.").default("1000").at_least(0),
     ConfigKey::new("time.precision.mode", Text, "The form of dates and times.").default(TIME_MODES[0]).one_of(TIME_MODES),
     ConfigKey::new("bigint.unsigned.handling.mode", Text, "The form of BIGINT UNSIGNED.").default("long").one_of(&["long", "precise"]),
     ConfigKey::new("enable.time.adjuster", Boolean, "Moves the years 0 to 99 to 1970 to 2069.").default("true"),
     ConfigKey::new("include.query", Boolean, "Puts each change's statement into its source. Only for MySQL.").default("false"),
     ConfigKey::new("include.schema.changes", Boolean, "Writes changes of tables to the topic that topic.prefix names.").default("true"),
-    ConfigKey::new("event.deserialization.failure.handling.mode", Text, "What changes do that the binlog does not fully have.")
+    ConfigKey::new("event.deserialization.failure.handling.mode", Text, "How to handle changes that are incomplete in the binlog.")
         .default("fail")
         .one_of(FAILURE_MODES),
-    ConfigKey::new("inconsistent.schema.handling.mode", Text, "What rows do whose columns are unknown.")
+    ConfigKey::new("inconsistent.schema.handling.mode", Text, "How to handle rows whose columns are unknown.")
         .default("fail")
         .one_of(FAILURE_MODES),
     ConfigKey::new("gtid.source.includes", Text, "The servers whose transactions count.").fixed(ALL_SOURCES),
@@ -102,7 +102,7 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("schema.history.internal.store.only.captured.tables.ddl", Boolean, "Follows only the captured tables.").default("false"),
     ConfigKey::new("schema.history.internal.store.only.captured.databases.ddl", Boolean, "Follows only the captured databases.")
         .default("false"),
-    ConfigKey::new("schema.history.internal.skip.unparseable.ddl", Boolean, "Goes on after a statement that names no table readably.")
+    ConfigKey::new("schema.history.internal.skip.unparseable.ddl", Boolean, "Skips DDL statements whose table cannot be parsed.")
         .default("false"),
 ];
 
@@ -134,7 +134,7 @@ impl Settings {
         options.max_packet = Some(LARGEST_PACKET);
         let statements = config.string("database.initial.statements").replace(";;", "\0");
         options.init = statements.split(';').filter(|it| !it.trim().is_empty()).map(|it| it.replace('\0', ";")).collect();
-        // Text comes in its column's character set, as in the binlog. A paused task reads nothing.
+        // Fetch text unconverted, as in the binlog. The timeout must cover a paused task.
         let write_timeout = Some(config.integer("binlog.net.write.timeout")).filter(|seconds| *seconds > 0).unwrap_or(YEAR_SECONDS);
         options.init.push(format!(
             "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', sql_mode = '', sql_quote_show_create = 1, \
@@ -156,12 +156,12 @@ impl Settings {
         Ok(!is_system(&table.namespace) && self.filter.includes(table)?)
     }
 
-    /// Returns whether the history has a database.
+    /// Returns whether the schema history tracks a database.
     pub(super) fn follows_database(&self, name: &str) -> Result<bool> {
         Ok(!is_system(name) && (self.follows_all() || self.filter.includes_namespace(name)?))
     }
 
-    /// Returns whether the history has a table. One that is not captured may be renamed to one that is.
+    /// Returns whether the history tracks a table, which may be renamed to a captured one.
     pub(super) fn follows(&self, table: &TableId) -> Result<bool> {
         if self.follows_only_captured() { self.captures(table) } else { self.follows_database(&table.namespace) }
     }
@@ -175,7 +175,7 @@ impl Settings {
         self.config.boolean("schema.history.internal.store.only.captured.tables.ddl")
     }
 
-    /// Returns the mode by its present name.
+    /// Returns `snapshot.mode`, with deprecated names normalized.
     pub(super) fn snapshot_mode(&self) -> &str {
         match self.config.string("snapshot.mode") {
             "schema_only" => "no_data",

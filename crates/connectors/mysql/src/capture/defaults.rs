@@ -1,7 +1,6 @@
-//! Works out what the server makes of a column's default.
+//! Evaluates a column's default as the server would.
 //!
-//! Invariant: a default is the server's value or nothing. A rare spelling, or one on which the
-//! servers disagree, gives nothing.
+//! Invariant: the result is the server's value, or `None` for rare or server-dependent syntax.
 
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
@@ -13,8 +12,7 @@ use super::definition::{ColumnDefinition, Kind, Literal};
 
 const ZERO: Moment = Moment { year: 0, month: 0, day: 0, micros: 0 };
 
-/// Returns the cell that a row gets from a constant default. That of a TIMESTAMP is in the column's
-/// `default_zone`.
+/// Evaluates a constant default. A TIMESTAMP is in the column's `default_zone`.
 pub(super) fn cell(column: &ColumnDefinition) -> Option<Cell<'static>> {
     match (column.default.as_ref()?, column.kind) {
         (Literal::Now | Literal::Expression, _) | (_, Kind::Point | Kind::Geometry | Kind::Vector) => None,
@@ -38,7 +36,7 @@ fn of_number(column: &ColumnDefinition, number: &str) -> Option<Cell<'static>> {
         Kind::Set => None,
         Kind::Year if number.parse() == Ok(0_u8) => Some(Cell::Integer(0)),
         Kind::Float | Kind::Real | Kind::Double | Kind::Decimal => of_text(column, number),
-        // A number with an exponent is a DOUBLE, whose halves round to the even side.
+        // A number with an exponent is a DOUBLE, which rounds half to even.
         kind if has_exponent && kind.integer_bits().is_some() => {
             of_text(column, &number.parse::<f64>().ok()?.round_ties_even().to_string())
         }
@@ -77,14 +75,14 @@ fn of_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
         }
         Kind::Uuid => Cell::Bytes(u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes().to_vec().into()),
         Kind::Char => Cell::Text(text.trim_end_matches(' ').to_owned()),
-        // Only blanks may stand beyond the length.
+        // Only trailing spaces may exceed the length.
         Kind::VarChar => Cell::Text(text.chars().take(column.length.map_or(usize::MAX, |length| length as usize)).collect()),
         Kind::Text | Kind::Json | Kind::Inet4 | Kind::Inet6 => Cell::Text(text.to_owned()),
         Kind::Point | Kind::Geometry | Kind::Vector => return None,
     })
 }
 
-/// The server has accepted the default, so a label in another letter case is the one that it means.
+/// Falls back to ignoring case, since the server has already accepted the default.
 fn place_of_label(column: &ColumnDefinition, text: &str) -> Option<usize> {
     let (text, labels) = (text.trim_end_matches(' '), &column.labels);
     let lower = text.to_lowercase();
@@ -134,7 +132,7 @@ fn moment(text: &str, digits: u32) -> Option<Moment> {
 }
 
 /// Reads `H:M`, `H:M:S` or `HHMMSS`, with an optional fraction, as microseconds. MySQL rounds a
-/// fraction that is longer than the column's `digits`, and MariaDB cuts it.
+/// fraction that is longer than the column's `digits`, and MariaDB truncates it.
 fn time(text: &str, digits: u32) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction = Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= digits.min(6) as usize)?;

@@ -12,7 +12,7 @@ pub(super) enum Kind {
     MediumInt,
     Int,
     BigInt,
-    /// A TINYINT to the server. Only the statement that makes the column has this word.
+    /// Stored as TINYINT. Only the original DDL statement says BOOLEAN.
     Boolean,
     Float,
     /// A DOUBLE to the server. In the mode REAL_AS_FLOAT, that word makes a `Float`.
@@ -47,7 +47,7 @@ impl Kind {
         matches!(self, Kind::Char | Kind::VarChar | Kind::Text | Kind::Enum | Kind::Set)
     }
 
-    /// Returns the bits of an integer, and nothing for any other type.
+    /// Returns the bit width of an integer type.
     pub(super) fn integer_bits(self) -> Option<u32> {
         match self {
             Kind::TinyInt | Kind::Boolean => Some(8),
@@ -85,7 +85,7 @@ pub(super) struct ColumnDefinition {
     pub(super) charset: Option<String>,
     /// The values of an ENUM or a SET.
     pub(super) labels: Vec<String>,
-    /// The places and the bytes of those that wait for the column's character set.
+    /// The indexes and bytes of labels to decode once the character set is known.
     pub(super) undecoded_labels: Vec<(usize, Vec<u8>)>,
     /// Whether the binlog has given the labels with the rows.
     pub(super) has_exact_labels: bool,
@@ -122,7 +122,7 @@ impl ColumnDefinition {
         }
     }
 
-    /// A server shows a definition in a character set of three bytes, with `?` for any longer character.
+    /// The server shows definitions in utf8mb3, with `?` for any four-byte character.
     pub(super) fn may_have_lost_labels(&self) -> bool {
         !self.has_exact_labels && self.has_all_characters() && self.labels.iter().any(|label| label.contains('?'))
     }
@@ -146,7 +146,7 @@ impl ColumnDefinition {
     }
 }
 
-/// One that is not unique counts only for its name, which an index without a name then cannot get.
+/// Non-unique indexes are tracked only to predict the names generated for unnamed ones.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Index {
     pub(super) name: String,
@@ -156,7 +156,7 @@ pub(super) struct Index {
 
 pub(super) const PRIMARY: &str = "PRIMARY";
 
-/// What a foreign key does to its table's rows when their parent changes or goes.
+/// A foreign key's ON DELETE or ON UPDATE action.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Reaction {
     #[default]
@@ -167,15 +167,15 @@ pub(super) enum Reaction {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ForeignKey {
-    /// It is empty until the catalog has given one to a key without a name.
+    /// For an unnamed key, empty until the catalog generates a name.
     pub(super) name: String,
     pub(super) columns: Vec<String>,
     pub(super) parent: TableId,
-    /// It is empty if the statement leaves them to the server.
+    /// Empty if the statement does not list the referenced columns.
     pub(super) parent_columns: Vec<String>,
     pub(super) on_delete: Reaction,
     pub(super) on_update: Reaction,
-    /// MySQL 8 reads a column's own REFERENCES, and makes no key of it.
+    /// MySQL 8 parses an inline REFERENCES clause, but creates no foreign key.
     pub(super) may_be_ignored: bool,
 }
 
@@ -201,8 +201,7 @@ impl TableDefinition {
         self.columns.iter().position(|it| same_name(&it.name, column))
     }
 
-    /// Returns the places of the columns of the primary key, or else of the first unique index whose
-    /// columns are all required. Many rows may have null in any other.
+    /// Returns the column indexes of the primary key, or else of the first unique NOT NULL index.
     pub(super) fn key(&self) -> Vec<usize> {
         let places = |index: &Index| {
             let is_required = |place: &usize| index.name == PRIMARY || !self.columns[*place].is_optional;
@@ -221,7 +220,7 @@ pub(super) fn has_name(names: &[String], name: &str) -> bool {
     names.iter().any(|other| same_name(other, name))
 }
 
-/// The names of columns and indexes are the same in any letter case.
+/// Compares column or index names, which are case-insensitive.
 pub(super) fn same_name(one: &str, other: &str) -> bool {
     match one.is_ascii() && other.is_ascii() {
         true => one.eq_ignore_ascii_case(other),

@@ -18,31 +18,30 @@ use super::server::{Facts, Server};
 use super::transactions::{Action, Step, Transactions};
 use crate::connection::{classify, code, within};
 
-/// How long one wait for an event takes.
+/// The timeout of a single wait for an event.
 const TICK: Duration = Duration::from_millis(250);
 const CANNOT_SEND_BINLOG: u16 = 1236;
 const SAME_ID: u16 = 4052;
 
-/// Where a reader begins.
 #[derive(Clone)]
 pub(super) struct Start {
     pub(super) offset: Offset,
-    /// Whether the server finds the place by the GTIDs. The file may then be another server's.
+    /// Whether to locate the position by GTIDs. The file may then be another server's.
     pub(super) by_gtids: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Waits for more at the end.
+    /// Keeps waiting for new events at the end of the binlog.
     Follow,
-    /// These two stop at the end.
+    /// Scans stop at the end of the binlog.
     ScanRows,
     ScanStatements,
 }
 
 pub(super) enum Next {
     Step(Step),
-    /// No step has come for a moment.
+    /// Nothing arrived within the poll timeout.
     Idle,
     End,
     /// The server cannot send the binlog from here, for this reason.
@@ -66,8 +65,7 @@ impl Dump {
         let state = state.map_or(String::new(), |gtids| format!(", @slave_connect_state = '{gtids}'"));
         let heartbeats = format!("@master_heartbeat_period = {nanos}, @source_heartbeat_period = {nanos}");
         server.query(&format!("SET {heartbeats}, @mariadb_slave_capability = 4{state}")).await?;
-        // The server ends the connection of a replica when another comes with its id, unless that
-        // is 0.
+        // The server disconnects a replica when another connects with the same nonzero id.
         let request = match purpose {
             Purpose::Follow => BinlogStreamRequest::new(settings.replica_id),
             _ => BinlogStreamRequest::new(0).with_non_blocking(),
@@ -129,14 +127,12 @@ impl Dump {
         }
     }
 
-    /// Returns the number of the file and the position up to which all is read, including the
-    /// events between transactions. Within a transaction it returns nothing.
+    /// Returns the (file number, position) read so far, or `None` inside a transaction.
     pub(super) fn place(&self) -> Option<(u64, u64)> {
         self.transactions.place().map(|(file, pos)| (file_number(file), pos))
     }
 
-    /// Takes up transactions that [`find_prepared`] has found, and continues with the rows of
-    /// `xid`. Returns whether it has those.
+    /// Adopts the results of [`find_prepared`], and emits the rows of `xid` if they are known.
     pub(super) fn commit_prepared(&mut self, mut found: HashMap<String, Vec<Step>>, xid: &str) -> bool {
         let steps = found.remove(xid);
         self.transactions.prepared.extend(found);
@@ -156,7 +152,7 @@ impl Dump {
     }
 }
 
-/// Returns when the file was created in which a reader would begin, or why the server refuses.
+/// Returns the creation time of the starting binlog file, or the server's reason to reject.
 pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<Facts>, start: &Start) -> Result<Result<u64, String>> {
     let mut dump = Dump::open(settings, facts, start, Purpose::ScanStatements).await?;
     loop {
@@ -169,7 +165,7 @@ pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<Facts>, start: &
     }
 }
 
-/// What statements in a part of the binlog have changed.
+/// The tables and databases changed by DDL in a range of the binlog.
 #[derive(Default)]
 pub(super) struct Changed {
     tables: BTreeSet<TableId>,
@@ -201,8 +197,7 @@ impl Changed {
                 Action::File(name) => file = file_number(&name),
                 Action::Close if (file, step.pos) >= end => return Ok(changed),
                 Action::Statement(statement) => match &statement.1 {
-                    // It changes nothing that is there, and a table that is not has no rows before
-                    // it.
+                    // It does not change an existing table, and a new table has no earlier rows.
                     Ok(statement) if statement.is_doubtful() => {}
                     Ok(statement) => {
                         changed.tables.extend(statement.tables().into_iter().cloned());

@@ -1,4 +1,4 @@
-//! Gives any bytes to the parsers, for the fuzzer.
+//! The fuzz target for the MySQL parsers.
 
 use super::binlog::{Images, TableMap};
 use super::catalog::Catalog;

@@ -26,10 +26,10 @@ impl Display for Gtid {
     }
 }
 
-/// The transactions before a place in the binlog. A set has only one of its two parts.
+/// The transactions before a binlog position, in either MySQL's or MariaDB's form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GtidSet {
-    /// For each of MySQL's sources, the first and last numbers of ranges that ascend with gaps.
+    /// For each MySQL source, its sorted, disjoint and inclusive ranges.
     ranges: BTreeMap<String, Vec<(u64, u64)>>,
     /// For each of MariaDB's domains, the server and the sequence number of the last transaction.
     domains: BTreeMap<u32, (u32, u64)>,
@@ -82,7 +82,7 @@ impl GtidSet {
         self.ranges.get(source).is_some_and(|ranges| ranges.iter().any(|range| range.0 <= first && last <= range.1))
     }
 
-    /// MariaDB's numbers need not ascend, so its sets cannot tell.
+    /// Always false for MariaDB, whose sequence numbers need not ascend.
     pub(super) fn surely_has(&self, gtid: &Gtid) -> bool {
         matches!(gtid, Gtid::MySql { source, number } if self.has_range(source, (*number, *number)))
     }

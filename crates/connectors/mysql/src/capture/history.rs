@@ -1,6 +1,6 @@
-//! The schema history: each statement that has changed a table, with its place in the binlog.
+//! The schema history: every DDL statement, with its binlog position.
 //!
-//! Invariant: a statement is stored before any offset behind it.
+//! Invariant: a statement is stored before any later offset.
 //!
 //! Source: `HistoryRecord`, `KafkaSchemaHistory`, `FileSchemaHistory`.
 
@@ -18,9 +18,9 @@ pub(super) struct Entry {
     /// from the server, and that holds from here on.
     pub(super) place: Offset,
     pub(super) sql: Sql,
-    /// Debezium notes the position after a statement.
+    /// Whether Debezium wrote the entry, which then has the position after the statement.
     is_debeziums: bool,
-    /// An entry that has the connector's lists has no statement.
+    /// The include and exclude lists. Such an entry has no statement.
     pub(super) lists: Option<Lists>,
 }
 
@@ -76,11 +76,11 @@ impl Entry {
     }
 }
 
-/// Chooses the entries that lead to the tables at an offset.
+/// Selects the history entries needed to rebuild the schemas at an offset.
 pub(super) struct Replay<'a> {
     offset: &'a Offset,
     last: Option<Offset>,
-    /// The statements from the binlog at the place `last`.
+    /// The statements already seen at the position `last`.
     seen: HashSet<String>,
 }
 

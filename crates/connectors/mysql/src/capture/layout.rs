@@ -59,9 +59,9 @@ impl Layout {
     }
 }
 
-/// Returns the history's definition for a map without names, or how the two differ.
+/// Checks the history's definition against a table map without column names.
 pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &Facts) -> Parsed<TableDefinition> {
-    // MariaDB hides a hash for each unique index that is too long for a tree.
+    // MariaDB adds a hidden hash column for each unique index too long for a B-tree.
     let is_text = |name: &String| {
         known.place_of(name).is_some_and(|place| {
             matches!(known.columns[place].kind, Kind::Text | Kind::Blob | Kind::VarChar | Kind::VarBinary | Kind::Json)
@@ -82,7 +82,7 @@ pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &Facts) ->
             return Err(format!("its column {} is not the {} that the schema history has", column.name, column.type_name));
         }
         column.is_optional |= mapped.is_optional;
-        // MySQL's maps always have this. Its statement for a copy of a temporary table does not.
+        // MySQL's table maps always have the charset, unlike its DDL for a temporary table's copy.
         if let Some(charset) = mapped.collation.and_then(|number| facts.charsets.get(&number)).filter(|_| column.kind.has_charset()) {
             column.set_charset(charset);
         }
@@ -118,7 +118,7 @@ pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: 
     // The server also calls a unique index primary if all its columns are required.
     let key = map.primary_key.iter().map(|place| map.columns[*place].name.clone()).collect::<Vec<_>>();
     table.indexes.extend((!key.is_empty()).then(|| Index { name: PRIMARY.to_owned(), columns: key, is_unique: true }));
-    // It does not if the index has a prefix of a column or a hash. A snapshot has that key too.
+    // Prefix and hash indexes are not reported as primary, but snapshots use them as the key.
     if let Some(known) = known {
         table.indexes.extend(known.indexes.iter().filter(|index| index.is_unique && index.name != PRIMARY).cloned());
     }

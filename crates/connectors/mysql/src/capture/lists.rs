@@ -1,7 +1,6 @@
-//! The lists that choose the tables, as the history keeps them.
+//! The table include and exclude lists, as stored in the schema history.
 //!
-//! The binlog has only the changes of a table that is added to them, so a task must know whether
-//! the one before it has captured the same tables.
+//! A task compares them with its own to detect added tables, whose older rows have no events.
 
 use ottla_connect_api::{Config, ConnectError, Result};
 use ottla_connector_capture::{Patterns, TableId};

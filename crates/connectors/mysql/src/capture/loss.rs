@@ -1,4 +1,4 @@
-//! The ways in which an event's field holds another value than its column, and the cure for each.
+//! The ways in which an event's value can differ from its column's, and the fix for each.
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connector_capture::{Events, TableId};
@@ -61,7 +61,7 @@ impl Loss {
     }
 }
 
-/// An update of the row makes an event of its own, so nothing has to be read again.
+/// For a loss fixed by updating the row, which emits an event and so needs no snapshot.
 fn correct(kind: &'static str, table: &TableId, column: &ColumnDefinition, problem: &str, cure: &str) -> Discrepancy {
     Discrepancy::new(kind, table, problem, cure).in_column(&column.name)
 }

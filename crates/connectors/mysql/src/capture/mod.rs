@@ -7,7 +7,7 @@
 //! make a row's fields. What the binlog does not show goes into the ledger: `unseen` finds it in
 //! statements, `cascades` in foreign keys, and `watch` in the server's settings.
 //!
-//! Invariant: a change becomes a record, an entry of the ledger or an error, never nothing.
+//! Invariant: every change yields a record, a ledger entry or an error.
 
 mod binlog;
 mod cascades;
@@ -61,7 +61,7 @@ pub(crate) fn plugins() -> Vec<Plugin> {
     ]
 }
 
-/// It has the name that its events show.
+/// Holds the connector name shown in events.
 struct Capture(&'static str);
 
 impl Capture {

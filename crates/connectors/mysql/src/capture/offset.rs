@@ -1,4 +1,4 @@
-//! A place in the binlog, in the form of Debezium's offsets.
+//! A binlog position, in Debezium's offset format.
 //!
 //! Source: `BinlogOffsetContext`.
 //!
@@ -18,7 +18,7 @@ pub(super) const FIRST_POSITION: u64 = 4;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Offset {
     pub(super) file: String,
-    /// Where the first transaction begins that has not been read to its end.
+    /// The start position of the first transaction that is not fully read.
     pub(super) pos: u64,
     /// How many of that transaction's events have been read, counting from its BEGIN.
     pub(super) event: u64,
@@ -26,18 +26,18 @@ pub(super) struct Offset {
     pub(super) row: u64,
     /// The transactions before `pos`.
     pub(super) gtids: Option<GtidSet>,
-    /// Whether the snapshot at this place is unfinished.
+    /// Whether the snapshot at this position is unfinished.
     pub(super) is_in_snapshot: bool,
     /// The server that has the file: MySQL's `server_uuid`, or MariaDB's `server_id`.
     pub(super) origin: Option<String>,
     /// The time of the file's first event, in seconds.
     pub(super) file_created: Option<u64>,
-    /// The time and the first server of the last transaction. They are only for people to read.
+    /// The last transaction's time and originating server, for information only.
     pub(super) ts_sec: u64,
     pub(super) server_id: u64,
 }
 
-/// Returns what orders the files of a server.
+/// Returns a binlog file's sequence number.
 pub(super) fn file_number(file: &str) -> u64 {
     file.rsplit('.').next().and_then(|number| number.parse().ok()).unwrap_or(0)
 }
@@ -81,7 +81,7 @@ impl Offset {
         entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
     }
 
-    /// Orders the places of one server.
+    /// Returns (file number, position), which orders the offsets of one server.
     pub(super) fn place(&self) -> (u64, u64) {
         (file_number(&self.file), self.pos)
     }

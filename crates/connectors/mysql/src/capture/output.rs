@@ -16,10 +16,10 @@ use super::schema_changes::{SchemaChanges, table_changes};
 use super::values::Forms;
 
 const BATCH_BYTES: usize = 1 << 20;
-/// The least time between batches that have only an offset.
+/// The minimum interval between batches that have only an offset.
 const OFFSET_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The facts in an event's `source`.
+/// The fields of an event's `source`.
 #[derive(Clone, Copy)]
 pub(super) struct Provenance<'a> {
     pub(super) micros: i64,
@@ -106,7 +106,7 @@ impl Output {
         self.events.source(Source { micros: at.micros, snapshot: at.snapshot, database, sequence: None }, own)
     }
 
-    /// Reports a statement whose result `catalog` has.
+    /// Emits schema change events for a statement that `catalog` has already applied.
     pub(super) fn schema_change(&mut self, sql: &Sql, statement: &Statement, catalog: &Catalog, at: Provenance<'_>) -> Result<()> {
         let Some(schema_changes) = &self.schema_changes else { return Ok(()) };
         let (changes, database) = (table_changes(statement), statement.database().unwrap_or(&sql.database));

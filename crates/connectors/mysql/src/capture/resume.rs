@@ -1,4 +1,4 @@
-//! Finds a stored offset on the server that now answers, or says why changes would be lost.
+//! Locates a stored offset on the current server, or explains why changes would be lost.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(super) async fn locate(
     let size = files.iter().find(|(name, _)| *name == offset.file).map(|(_, size)| *size);
     let is_purged = files.first().is_some_and(|(oldest, _)| file_number(oldest) > file_number(&offset.file));
     let other = offset.origin.as_ref().filter(|origin| **origin != facts.origin);
-    // After a reset the same server gives out the same GTIDs again, so there only its file can tell.
+    // A server reuses GTIDs after a reset, so on the same server only the file is reliable.
     let by_gtids = offset.gtids.as_ref().is_some_and(|gtids| match other {
         Some(_) => !gtids.is_empty(),
         None => offset.origin.is_none() || is_purged,

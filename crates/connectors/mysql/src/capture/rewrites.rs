@@ -1,6 +1,6 @@
 //! Tells whether a column keeps its values when ALTER TABLE gives it another definition.
 //!
-//! Invariant: in doubt it does not.
+//! Invariant: when in doubt, the values are assumed to change.
 
 use std::collections::HashSet;
 
@@ -10,7 +10,7 @@ use super::definition::{ColumnDefinition, Kind, same_encoding};
 /// Returns whether each row has the value that it had. A strict session fails at a value that is
 /// too large or has no character, but even that one rounds and pads.
 pub(super) fn keeps_values(old: &ColumnDefinition, new: &ColumnDefinition, changes: &Changes) -> bool {
-    // The server takes a null in a TIMESTAMP for the current time.
+    // The server replaces a null TIMESTAMP with the current time.
     let replaces_nulls = old.is_optional && !new.is_optional && (!changes.is_strict || new.kind == Kind::Timestamp);
     let numbers_zeros = new.is_auto_increment && !old.is_auto_increment;
     !replaces_nulls && !numbers_zeros && holds(old, new, changes)
@@ -23,9 +23,9 @@ fn holds(old: &ColumnDefinition, new: &ColumnDefinition, changes: &Changes) -> b
     if let Some((old_bits, new_bits)) = old.kind.integer_bits().zip(new.kind.integer_bits()) {
         return is_strict || keeps_sign && old_bits + u32::from(old.is_unsigned != new.is_unsigned) <= new_bits;
     }
-    // A character has up to four of the bytes in which a TEXT is measured.
+    // TEXT is measured in bytes, and a character takes up to four.
     let width = if old.kind != Text && new.kind == Text { 4 } else { 1 };
-    // Even a strict session cuts the last blanks of a TEXT.
+    // Even strict mode truncates the trailing spaces of a TEXT.
     let fails_to_cut = is_strict && old.kind != Text && new.kind != Text;
     let is_long_enough = fails_to_cut || capacity(old) * width <= capacity(new);
     let keeps_characters = match (old.charset.as_deref(), new.charset.as_deref()) {

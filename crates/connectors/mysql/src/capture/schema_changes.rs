@@ -9,7 +9,6 @@ use super::catalog::Catalog;
 use super::ddl::Statement;
 use super::definition::{ColumnDefinition, Kind, Literal, TableDefinition};
 
-/// What a statement has done to one table.
 pub(super) struct TableChange<'a> {
     kind: &'static str,
     pub(super) table: &'a TableId,
@@ -83,7 +82,7 @@ impl SchemaChanges {
         }
     }
 
-    /// `catalog` has the statement's result.
+    /// `catalog` must already reflect the statement.
     pub(super) fn record(&self, database: &str, ddl: &str, change: Option<&TableChange<'_>>, catalog: &Catalog, source: Value) -> Record {
         let changes = change.map(|TableChange { kind, table, .. }| {
             let id = [&table.namespace, &table.name].map(|name| format!("\"{}\"", name.replace('"', "\"\""))).join(".");

@@ -1,4 +1,4 @@
-//! Keeps the catalog at the reader's place, with the schema history and the server's help.
+//! Keeps the catalog in sync with the binlog position, using the history and the server.
 
 mod asking;
 
@@ -37,7 +37,7 @@ pub(super) fn replay(catalog: &mut Catalog, sql: &Sql, facts: &Facts) {
     }
 }
 
-/// Returns the table that a statement of `SHOW CREATE TABLE` makes.
+/// Parses the output of `SHOW CREATE TABLE`.
 pub(super) fn defined(table: &TableId, sql: &Sql, facts: &Facts) -> super::catalog::Known {
     let mut catalog = Catalog::default();
     replay(&mut catalog, sql, facts);
@@ -45,14 +45,13 @@ pub(super) fn defined(table: &TableId, sql: &Sql, facts: &Facts) -> super::catal
 }
 
 impl Schemas {
-    /// Knows the tables at `offset`, or none.
+    /// Loads the table definitions as of `offset`, or none without an offset.
     pub(super) async fn open(settings: &Arc<Settings>, facts: &Arc<Facts>, offset: Option<&Offset>) -> Result<Schemas> {
         let (store, mut catalog) = (Store::open(settings).await?, Catalog::default());
         let (mut choice, mut problem) = (offset.map(Replay::new), None);
         let (mut has_snapshot, mut lists) = (false, None);
         let mut take = |bytes: &[u8]| match (Entry::parse(bytes, settings.config.string("topic.prefix")), &mut choice) {
-            // New lists count only behind a stored offset, because by then the ledger has been
-            // stored too.
+            // New lists count once a later offset is stored, as the ledger is then stored too.
             (Ok(Some(Entry { lists: Some(stored), place, .. })), _) => {
                 if offset.is_some_and(|offset| place.is_before(offset, lists.is_none())) {
                     lists = Some(stored);
@@ -96,8 +95,7 @@ impl Schemas {
         Ok(())
     }
 
-    /// Notes the tables that have been added to the lists since `place`, whose rows no snapshot has
-    /// read.
+    /// Reports the tables added to the lists since `place`, which no snapshot has read.
     pub(super) async fn compare_lists(&mut self, server: &mut Server, place: &Offset, events: &Events) -> Result<()> {
         match &self.lists {
             Some(old) if *old == Lists::of(&self.settings.config) => return Ok(()),
@@ -112,7 +110,7 @@ impl Schemas {
         self.keep_lists(place).await
     }
 
-    /// Stores and applies a statement of the binlog, unless it concerns nothing that is followed.
+    /// Stores and applies a binlog statement, unless it affects nothing that is tracked.
     pub(super) async fn change(&mut self, place: &Offset, sql: &Sql, statement: &Statement) -> Result<()> {
         let mut tables = statement.tables();
         if let Statement::CreateTable { body: Body::Like(original), .. } = statement {
@@ -123,7 +121,7 @@ impl Schemas {
             self.questions.forget(table);
             matters |= self.catalog.has_table(table) || self.settings.follows(table)?;
         }
-        // Dropping a database drops the tables that have been followed into it.
+        // Dropping a database also drops tracked tables that were moved into it.
         if matters || matches!(statement, Statement::DropDatabase(_)) {
             self.store([Entry::new(place, false, sql.clone())].into_iter()).await?;
             self.catalog.apply(statement, sql.charset.as_deref());

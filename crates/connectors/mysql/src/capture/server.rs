@@ -1,4 +1,4 @@
-//! A session with the server, and what it asks: settings, the end of the binlog, and definitions.
+//! A server session that queries settings, the binlog's end position and table definitions.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::gtid::GtidSet;
 use super::offset::Offset;
 use crate::connection::{classify, code, quote, timed_out, within};
 
-/// The privileges of the user hide it, or it has been dropped.
+/// The error codes for an object that was dropped or that the user may not see.
 const NOT_THERE: &[u16] = &[1044, 1049, 1142, 1143, 1146, 1932];
 
-/// What a reader of the binlog must know about its server.
+/// The server properties that a binlog reader needs.
 pub(super) struct Facts {
     pub(super) is_mariadb: bool,
     /// See [`Offset::origin`].
@@ -27,7 +27,7 @@ pub(super) struct Facts {
     pub(super) has_gtids: bool,
     /// Whether `lower_case_table_names` is on.
     pub(super) folds: bool,
-    /// The character set of each collation's number.
+    /// The character set of each collation id.
     pub(super) charsets: HashMap<usize, String>,
     variables: HashMap<String, String>,
 }
@@ -42,7 +42,6 @@ impl Facts {
         self.variable("version").split('.').next().and_then(|number| number.parse().ok()) >= Some(major)
     }
 
-    /// Returns the same facts with the present values of the variables.
     pub(super) fn with_variables(&self, variables: HashMap<String, String>) -> Facts {
         Facts { variables, origin: self.origin.clone(), charsets: self.charsets.clone(), ..*self }
     }
@@ -89,7 +88,7 @@ impl Server {
         self.connection.take().expect("the session is open")
     }
 
-    /// Says goodbye, so that the server logs no aborted connection.
+    /// Disconnects cleanly, so that the server logs no aborted connection.
     pub(super) async fn close(self) {
         let _ = within(Duration::from_secs(1), self.into_connection().disconnect()).await;
     }
@@ -142,8 +141,7 @@ impl Server {
         }))
     }
 
-    /// Returns the file and the position at the binlog's end, and the databases that it has and
-    /// lacks.
+    /// Returns the binlog's end position, and its included and ignored databases.
     pub(super) async fn status(&mut self, facts: &Facts) -> Result<Vec<Vec<String>>> {
         let is_renamed = !facts.is_mariadb && self.connection().server_version() >= (8, 2, 0);
         self.query(if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" }).await
@@ -168,7 +166,7 @@ impl Server {
         Ok(self.pairs("SHOW BINARY LOGS").await?.into_iter().map(|(name, size)| (name, size.parse().unwrap_or(0))).collect())
     }
 
-    /// Returns each database with the statement that makes it.
+    /// Returns each database with its CREATE statement.
     pub(super) async fn databases(&mut self, facts: &Facts) -> Result<Vec<(String, Sql)>> {
         let sql =
             "SELECT SCHEMA_NAME, CONCAT(DEFAULT_CHARACTER_SET_NAME, ' COLLATE ', DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA";
@@ -189,7 +187,6 @@ impl Server {
         Ok(tables)
     }
 
-    /// Returns those of these tables that are captured.
     pub(super) async fn captured_tables(&mut self, settings: &Settings, facts: &Facts) -> Result<Vec<TableId>> {
         let mut captured = Vec::new();
         for table in self.tables(facts).await? {
@@ -200,7 +197,7 @@ impl Server {
         Ok(captured)
     }
 
-    /// Returns the statement that makes a table as it is now.
+    /// Returns a table's current CREATE statement.
     pub(super) async fn definition(&mut self, table: &TableId) -> Result<Option<Sql>> {
         let rows = self.try_query(&format!("SHOW CREATE TABLE {}", quoted(table)), NOT_THERE).await?;
         let is_sequence = |text: &str| text.rsplit_once("\n)").is_some_and(|(_, options)| options.contains(" SEQUENCE=1"));

@@ -1,4 +1,4 @@
-//! Reads the tables as they were at one place in the binlog.
+//! Takes a consistent snapshot of the tables at one binlog position.
 //!
 //! Source: `BinlogSnapshotChangeEventSource`.
 
@@ -30,7 +30,7 @@ use crate::connection::{quote, within};
 
 /// How often a snapshot begins again because a table has changed meanwhile.
 const ATTEMPTS: usize = 5;
-/// How long a transaction may take from the binlog to its tables, where nothing else can tell.
+/// The assumed delay from binlog write to commit, when it cannot be observed.
 const COMMIT_DELAY: Duration = Duration::from_secs(1);
 const DENIED: &[u16] = &[1044, 1045, 1142, 1227];
 
@@ -42,12 +42,12 @@ pub(super) struct Snapshot {
     /// The session that has a lock.
     lock: Option<Server>,
     pub(super) start: Start,
-    /// They make all databases and tables that are followed.
+    /// The CREATE statements of all tracked databases and tables.
     pub(super) statements: Vec<Sql>,
     captured: Vec<(TableId, Sql)>,
 }
 
-/// A row waits for the next, because the last ones are marked.
+/// A row held back until the next one arrives, so that the last row can be marked.
 struct Waiting {
     layout: Arc<Layout>,
     row: Vec<Value>,
@@ -142,7 +142,7 @@ impl Snapshot {
         Provenance { micros: now_nanos() / 1000, snapshot, server_id: 0, gtid: None, file, pos, row: 0, thread: None, query: None }
     }
 
-    /// Reports the definitions as changes of schemas.
+    /// Emits the definitions as schema change events.
     pub(super) async fn describe(&self, output: &mut Output) -> Result<()> {
         let mut catalog = Catalog::default();
         for sql in &self.statements {
@@ -283,7 +283,7 @@ fn lock_seconds(settings: &Settings) -> u64 {
 /// that stops all commits.
 async fn lock(settings: &Settings, facts: &Facts, server: &mut Server) -> Result<(Option<Server>, bool)> {
     let mode = settings.config.string("snapshot.locking.mode");
-    // MariaDB tells each transaction its place in the binlog.
+    // MariaDB reports each snapshot transaction's binlog position, so no lock is needed.
     if mode == "none" || facts.is_mariadb && mode != "extended" {
         return Ok((None, false));
     }

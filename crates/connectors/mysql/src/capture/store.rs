@@ -26,7 +26,7 @@ pub(super) enum Store {
     File(PathBuf),
 }
 
-/// Returns the config of the history's `producer` or `consumer`. `timeout` names the key of its limit.
+/// Returns the history's producer or consumer config. `timeout` is the timeout's key.
 fn client_config(settings: &Settings, kind: ClientKind, timeout: &str) -> Result<ClientConfig> {
     let (config, client) = (&settings.config, if kind == ClientKind::Consumer { "consumer" } else { "producer" });
     let mut properties = match config.optional("schema.history.internal.kafka.bootstrap.servers") {
@@ -116,7 +116,7 @@ impl Store {
                     std::fs::read(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(Vec::new()) } else { Err(error) })
                 });
                 let bytes = bytes.await.map_err(|error| error.context(doing()))?;
-                // A line without its end was cut short by a crash, before any offset depended on it.
+                // An unterminated line was torn by a crash, before any offset depended on it.
                 bytes
                     .split_inclusive(|byte| *byte == b'\n')
                     .filter(|line| line.ends_with(b"\n") && !line.trim_ascii().is_empty())
@@ -127,7 +127,7 @@ impl Store {
                 let mut failures = 0;
                 while !position.is_at_end() {
                     let mut apply = |_: &_, records: &[ottla_client::protocol::batch::Record]| {
-                        // An event has a key, and an entry has none.
+                        // Schema change events have keys, and history entries do not.
                         let entries = records.iter().filter(|record| !*has_events || record.key.is_none());
                         entries.filter_map(|record| record.value.as_deref()).for_each(&mut *take);
                     };
@@ -146,7 +146,7 @@ impl Store {
         Ok(())
     }
 
-    /// Returns when the entries are safe.
+    /// Returns once the entries are durable.
     pub(super) async fn append(&self, entries: Vec<String>) -> Result<()> {
         let appended = match self {
             Store::File(path) => {
@@ -179,11 +179,11 @@ fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
         file.read_exact(&mut last)?;
     }
     if last != [b'\n'] {
-        // Only the beginning of an entry may be removed. Anything else is another program's file.
+        // Only a torn entry may be truncated. Anything else is another program's file.
         let bytes = std::fs::read(path)?;
         let whole = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |place| place + 1);
         if !bytes[whole..].iter().zip(br#"{"source":{"server":"#).all(|(byte, expected)| byte == expected) {
-            return Err(io::Error::other("the file has something else"));
+            return Err(io::Error::other("the file is not a schema history"));
         }
         file.set_len(whole as u64)?;
     }

@@ -1,7 +1,6 @@
-//! Follows the binlog, and makes records of its steps.
+//! Streams the binlog and converts its events to records.
 //!
-//! Invariant: between two rows, `offset` is where a new reader would return exactly the records that
-//! have not been made yet.
+//! Invariant: between rows, resuming at `offset` yields exactly the records not yet produced.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -60,7 +59,7 @@ pub(super) struct Stream<'a> {
     layouts: HashMap<TableId, (Arc<MappedTable>, Option<Arc<Layout>>)>,
     unseen: Unseen,
     cascades: Arc<Cascades>,
-    /// Whether the catalog has changed since `cascades` were made of it.
+    /// Whether the catalog has changed since `cascades` was built.
     has_stale_cascades: bool,
     /// The session for `heartbeat.action.query`.
     action: Option<Server>,
@@ -135,8 +134,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// The reader calls this before the first table of a transaction, and not after each statement,
-    /// because it walks through all tables.
+    /// Runs before a transaction's first table, not per statement, as it scans all tables.
     async fn watch_cascades(&mut self, dump: &mut Dump) -> Result<()> {
         if std::mem::take(&mut self.has_stale_cascades) {
             self.cascades = Arc::new(Box::pin(self.schemas.cascades(&self.offset, &self.output.events)).await?);
@@ -170,7 +168,7 @@ impl Stream<'_> {
         Provenance { micros, snapshot: Snapshot::False, server_id, gtid, file: &self.file.0, pos, row, thread, query }
     }
 
-    /// Returns whether no earlier task has made the step's records.
+    /// Returns whether no earlier task has emitted this step's records.
     fn is_new(&self, step: &Step) -> bool {
         !self.transaction.is_begun || step.index >= self.offset.event
     }
@@ -285,8 +283,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Records changes that have no events. Where their table is unknown, `topic.prefix` stands for
-    /// all.
+    /// Records missed changes in the ledger, under `topic.prefix` if the table is unknown.
     fn miss(&mut self, kind: &'static str, table: Option<&TableId>, problem: String) {
         self.unseen.lose_track();
         let events = &self.output.events;

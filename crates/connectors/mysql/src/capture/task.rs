@@ -1,6 +1,6 @@
-//! The task: it takes a snapshot if one is due, follows the binlog, and connects again after a loss.
+//! The MySQL CDC task: takes a snapshot if needed, streams the binlog, and reconnects.
 //!
-//! The reader runs beside the worker, at most two batches ahead of it.
+//! The reader runs in the background, at most two batches ahead of the worker.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ use super::stream::Stream;
 use super::watch::note_unlogged;
 
 const POLL_WAIT: Duration = Duration::from_millis(400);
-/// A connection that has lasted this long has worked, even if no change has come.
+/// A connection that lasts this long counts as successful, even without any change.
 const WORKED: Duration = Duration::from_secs(10);
 
 pub(super) struct Task {
@@ -144,7 +144,7 @@ impl Reader {
         Box::pin(Stream::run(&settings, &facts, schemas, start, &mut self.output)).await
     }
 
-    /// A new snapshot takes the place of the binlog behind the stored offset.
+    /// Records in the ledger that a new snapshot replaces the binlog after the stored offset.
     async fn note_skipped_binlog(&self, facts: &Facts, server: &mut Server) -> Result<()> {
         let tables = server.captured_tables(&self.settings, facts).await?;
         let problem = "a new snapshot has replaced a part of the binlog, so rows that were deleted meanwhile have no events";
@@ -154,8 +154,8 @@ impl Reader {
         Ok(())
     }
 
-    /// After an `interrupted` snapshot the binlog is read from that one's place. Otherwise a row that
-    /// it has reported and that has been deleted since would stay in the topic.
+    /// After an `interrupted` snapshot, streaming starts at that snapshot's position. Otherwise a
+    /// row that it emitted and that was deleted since would stay in the topic.
     async fn snapshot(&mut self, facts: &Arc<Facts>, interrupted: Option<(Schemas, Start)>) -> Result<(Schemas, Start)> {
         let (mut schemas, start) = match interrupted {
             Some((schemas, start)) => (schemas, Some(start)),
@@ -176,14 +176,14 @@ impl Reader {
         // Without offsets the whole snapshot is one transaction, so a kill leaves none of its rows.
         let unfinished = (!self.settings.context.exactly_once).then(|| Offset { is_in_snapshot: true, ..start.offset.clone() });
         if unfinished.is_some() {
-            // The worker stores a first offset before it goes on, but only one without records.
+            // The worker stores an initial offset immediately only if it comes without records.
             self.output.flush(None).await?;
             self.output.send(unfinished.as_ref()).await?;
             self.wants_snapshot = false;
         }
         snapshot.read(&mut self.output, unfinished.as_ref()).await?;
         if unfinished.is_none() {
-            // This offset is then the first. With no_data, no new snapshot would make up for its loss.
+            // This is then the initial offset. With no_data, no snapshot would repair its loss.
             self.output.flush(None).await?;
         }
         start.offset.is_in_snapshot = false;

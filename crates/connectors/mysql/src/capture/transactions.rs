@@ -1,10 +1,9 @@
-//! Turns the binlog's events into steps that are final.
+//! Turns binlog events into a sequence of steps that can no longer be rolled back.
 //!
-//! A binlog can have rows that never counted: those before a ROLLBACK TO, and those of an XA
-//! transaction that is prepared and then rolled back. So rows wait here from a SAVEPOINT to the end
-//! of their transaction, and from XA START to XA COMMIT. MariaDB also logs a whole transaction that
-//! is rolled back, if that has made or dropped a temporary table. Only its last event tells, so
-//! there the rows of every transaction wait.
+//! A binlog can contain rolled-back rows: before a ROLLBACK TO, or in a prepared XA transaction. So
+//! rows are buffered from a SAVEPOINT to the transaction's end, and from XA START to XA COMMIT.
+//! MariaDB also logs a rolled-back transaction that created or dropped a temporary table. Only its
+//! last event shows that, so on MariaDB every transaction is buffered.
 //!
 //! Differs: Debezium passes on all these rows.
 
@@ -23,19 +22,19 @@ use super::config::Settings;
 use super::ddl::{Outcome, Parsed, Sql, Statement, parse};
 use super::server::Facts;
 
-/// The most bytes of events that wait for the end of one transaction.
+/// The maximum bytes of events buffered for one transaction.
 const MAX_HELD: usize = 128 << 20;
-/// The same for a transaction that only waits because it may end with ROLLBACK.
+/// The buffer limit for a transaction held only because it may end with ROLLBACK.
 const MAX_UNDECIDED: usize = 16 << 20;
-/// The server gives a table a new number each time that it opens it.
+/// Bounds the table map cache: a table gets a new id each time the server opens it.
 const MAX_MAPS: usize = 10_000;
 
 pub(super) struct MappedTable {
     pub(super) id: TableId,
     pub(super) map: TableMap,
-    /// The server gives a table a new one each time that it opens it.
+    /// The table map id, which changes each time the server opens the table.
     pub(super) number: u64,
-    /// Otherwise it is only the parent of a captured table.
+    /// If false, the table is only a foreign key parent of a captured table.
     is_captured: bool,
 }
 
@@ -52,14 +51,14 @@ pub(super) enum Action {
     File(String),
     /// A transaction or a single statement follows.
     Open(Opening),
-    /// It has the session's id.
+    /// Holds the session's thread id.
     Begin(Option<u32>),
     Statement(Box<(Sql, Parsed<Statement>)>),
     Rows(Rows),
     Cascade(Cascade),
     /// An XA transaction commits that was prepared before this reader began.
     CommitXa(String),
-    /// What was opened ends, and `pos` follows it.
+    /// The open transaction or statement ends at `pos`.
     Close,
     /// Changes are missing or wrong. The text follows "the event".
     Gap(&'static str),
@@ -90,12 +89,12 @@ struct Open {
     /// The index of the last rows that were passed on.
     last_released: Option<u64>,
     query: Option<Arc<str>>,
-    /// Each counts once in a transaction.
+    /// The cascades triggered in this transaction, without duplicates.
     cascades: Vec<Cascade>,
 }
 
 impl Open {
-    /// Returns how many bytes may wait, unless steps go on at once.
+    /// Returns the buffer limit in bytes, or `None` if steps are not buffered.
     fn room(&self) -> Option<usize> {
         if self.xid.is_some() || !self.savepoints.is_empty() { Some(MAX_HELD) } else { self.is_undecided.then_some(MAX_UNDECIDED) }
     }
@@ -107,7 +106,7 @@ pub(super) struct Transactions {
     /// Whether the caller wants the rows, or only the statements.
     wants_rows: bool,
     cascades: Arc<Cascades>,
-    /// For each table's number its event, and the table if its rows matter.
+    /// By table id: the raw table map event, and the table if its rows are needed.
     maps: HashMap<u64, (Vec<u8>, Option<Arc<MappedTable>>)>,
     file: String,
     /// The start and the end of the last event that had a position. Compressed ones have none.
@@ -140,7 +139,7 @@ impl Transactions {
         }
     }
 
-    /// From the next table's map on, it reports what these cascades may do.
+    /// Sets the cascades to report, starting with the next table map.
     pub(super) fn watch(&mut self, cascades: Arc<Cascades>) {
         self.cascades = cascades;
         self.maps.values_mut().for_each(|(event, _)| event.clear());
@@ -200,7 +199,7 @@ impl Transactions {
         Step { index: self.index, pos, seconds: self.stamp.0, server_id: self.stamp.1, action }
     }
 
-    /// Passes a step on, unless it has to wait.
+    /// Emits a step, or buffers it if it may still be rolled back.
     fn pass(&mut self, action: Action) {
         let step = self.step(action);
         match &mut self.open {
@@ -259,7 +258,7 @@ impl Transactions {
 
     fn roll_back_to(&mut self, index: u64) {
         let Some(open) = &mut self.open else { return };
-        // A statement may outlast the rollback, as the DROP of a failed CREATE OR REPLACE does.
+        // A statement may outlive the rollback, as the DROP of a failed CREATE OR REPLACE does.
         open.held.retain(|step| step.index <= index || !matches!(step.action, Action::Rows(_)));
         if open.last_released.is_some_and(|released| released > index) {
             self.pass(Action::Gap("rolls back rows that have been passed on already"));
@@ -280,7 +279,7 @@ impl Transactions {
         let is_generated = text.contains(" (\n  ") && text.contains("\n)");
         let may_copy_temporary = self.facts.is_mariadb && query.is_thread_specific && is_alone && is_generated;
         let is_utc = |zone: &str| zone == "UTC" || zone == "SYSTEM" && self.facts.variable("system_time_zone") == "UTC";
-        // A CREATE that has done nothing has no XID, and stands in no transaction.
+        // A no-op CREATE has no XID and is not inside a transaction.
         let is_certain = query.has_xid || !is_alone;
         let mut sql = Sql {
             text,
@@ -315,7 +314,7 @@ impl Transactions {
         } else if let Some(open) = &mut self.open {
             let is_begun = open.is_begun;
             let mut statement = parse(&sql, self.facts.folds, self.facts.is_mariadb);
-            // MariaDB leaves out a CREATE TABLE that has found its table there.
+            // MariaDB does not log a CREATE TABLE for a table that already exists.
             if let (true, Ok(Statement::CreateTable { condition: Some(outcome), .. })) = (self.facts.is_mariadb, &mut statement) {
                 (*outcome, sql.outcome) = (Outcome::Made, Outcome::Made);
             }
@@ -324,7 +323,7 @@ impl Transactions {
                 Ok(Statement::Savepoint(name)) => _ = open.savepoints.insert(name, self.index),
                 Ok(Statement::RollbackTo(name)) => {
                     let index = open.savepoints.get(&name).copied();
-                    // The server also takes names for equal that differ in their accents.
+                    // The server also treats savepoint names that differ only in accents as equal.
                     if index.is_none() && open.is_undecided && open.held_bytes > 0 {
                         self.pass(Action::Gap("rolls back to a savepoint that has not been read"));
                     } else {
@@ -350,7 +349,7 @@ impl Transactions {
         let is_captured = self.settings.captures(&id)?;
         let map = match is_captured {
             true => TableMap::parse(event, self.facts.is_mariadb).map(Some),
-            // Without its columns, each change of a parent is taken for one of its key.
+            // If the columns are unknown, every parent change is treated as a key change.
             false => Ok(self.cascades.has_parent(&id).then(|| TableMap::parse(event, self.facts.is_mariadb).unwrap_or_default())),
         };
         let table = |map| Arc::new(MappedTable { id, map, number, is_captured });
@@ -380,7 +379,7 @@ impl Transactions {
             )));
         }
         self.pass(Action::Rows(rows));
-        // Hardly any rollback reaches the binlog, so these rows go on. If one follows, it is a gap.
+        // Logged rollbacks are rare, so release these rows. A later rollback is reported as a gap.
         if let Some(open) = self.open.as_mut().filter(|open| open.room().is_some_and(|room| open.held_bytes > room)) {
             (open.last_released, open.held_bytes, open.is_undecided) = (Some(self.index), 0, false);
             self.steps.extend(open.held.drain(..));

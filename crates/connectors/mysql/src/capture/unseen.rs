@@ -1,7 +1,6 @@
-//! Finds the statements by which rows of captured tables come, go or change without events.
+//! Detects DDL statements that add, remove or change captured rows without row events.
 //!
-//! The binlog does not say how many rows a statement has touched. So each counts, unless the table
-//! is known to be empty.
+//! The binlog has no row counts, so each is reported unless the table is known to be empty.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -17,13 +16,12 @@ use super::definition::{ColumnDefinition, Kind, TableDefinition, has_name, same_
 use super::rewrites::keeps_values;
 use super::values::{Converter, Forms};
 
-/// What this reader has seen of the captured tables. A new one knows nothing, and so reports more.
+/// Tracks what the reader knows of captured tables. A new reader knows less, so reports more.
 pub(super) struct Unseen {
     settings: Arc<Settings>,
-    /// Whether the server makes a TIMESTAMP required, with a default that its statement does not
-    /// name.
+    /// Whether the server gives TIMESTAMP columns an implicit NOT NULL and default.
     has_implicit_defaults: bool,
-    /// The tables that were made, and have had no row since.
+    /// The tables that have had no rows since their creation.
     empty: HashSet<TableId>,
     /// The tables that have had an event since they last got a column.
     announced: HashSet<TableId>,
@@ -52,12 +50,12 @@ impl Unseen {
         self.announced.insert(table.clone());
     }
 
-    /// Any table may have got rows that this reader has not seen.
+    /// Forgets which tables are empty, because rows may have been missed.
     pub(super) fn lose_track(&mut self) {
         self.empty.clear();
     }
 
-    /// Returns what a statement does without events. `catalog` does not have its result yet.
+    /// Returns a statement's unlogged row changes. `catalog` is the state before it.
     pub(super) fn statement(&mut self, statement: &Statement, catalog: &Catalog, events: &Events) -> Result<Vec<Discrepancy>> {
         let mut findings = Findings { unseen: self, catalog, events, found: Vec::new() };
         findings.statement(statement)?;
@@ -238,7 +236,7 @@ impl Findings<'_> {
         changes: &Changes,
     ) -> Option<Problem> {
         let is_redefined = || changes.columns.iter().any(|it| it.old.is_some() && same_name(&it.column.name, &new.name));
-        // A copy fills its rows with the default that it finds in the first event with the column.
+        // A sink backfills its rows with the default in the first event that has the column.
         let is_unannounced = has_name(&definition.added_columns, &old.name) && !self.unseen.announced.contains(table);
         let may_lose_nulls = old.is_optional && new.kind == Kind::Timestamp && self.unseen.has_implicit_defaults;
         if old.name != new.name {

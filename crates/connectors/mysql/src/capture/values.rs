@@ -1,4 +1,4 @@
-//! The schema of each type of column, and the way from a cell to its value.
+//! Maps MySQL column types to schemas, and cells to values.
 //!
 //! Invariant: a value is the one that the server shows, or it comes with its `Loss`.
 //!
@@ -22,7 +22,7 @@ use super::loss::Loss;
 const MISFIT: &str = "does not fit its column's type";
 const EPOCH: Moment = Moment { year: 1970, month: 1, day: 1, micros: 0 };
 
-/// What the config says about values.
+/// The config settings that control value conversion.
 #[derive(Clone, Copy)]
 pub(super) struct Forms {
     modes: Modes,
@@ -125,8 +125,7 @@ impl Converter {
         })
     }
 
-    /// The server shows a column that declares its scale with that many digits. Any others come
-    /// only from the binary form.
+    /// Rounds to the column's declared scale, as the server does for display.
     fn float(&self, number: f64) -> Value {
         match self.column.scale {
             _ if self.schema.ty == Type::Float32 => Value::Float32(number as f32),
@@ -209,7 +208,7 @@ impl Converter {
             Kind::Inet6 => Ipv6Addr::from(sixteen()?).to_string().into(),
             Kind::Inet4 => Ipv4Addr::from(big_endian(&padded(4)) as u32).to_string().into(),
             Kind::Vector => Value::Array(bytes.as_chunks().0.iter().map(|number| f32::from_le_bytes(*number).into()).collect()),
-            // A required column that was added to a table with rows has no shape in them.
+            // A NOT NULL geometry column that was added later is empty in the older rows.
             Kind::Point | Kind::Geometry if bytes.is_empty() => {
                 *loss = (!self.column.is_optional).then_some(Loss::NoShape);
                 Value::Null
@@ -248,7 +247,7 @@ impl Converter {
     }
 
     /// As in Debezium, the epoch stands for the current time and for a zero date in a required
-    /// field. In an optional one, a converter would put it in the place of each null.
+    /// field. In an optional one, a converter would put it instead of each null.
     fn default(&self) -> Option<Value> {
         let column = &self.column;
         let is_zero = || matches!(defaults::cell(column), Some(Cell::Moment(Moment { month: 0, .. } | Moment { day: 0, .. })));
@@ -260,7 +259,7 @@ impl Converter {
     }
 }
 
-/// Returns whether the shortest digits of a double are those of a decimal. Fifteen always are.
+/// Returns whether a decimal round-trips through a double, as 15 digits always do.
 fn is_same_number(decimal: &str, double: f64) -> bool {
     decimal.len() <= 15 || types::decimal(decimal) == types::decimal(&double.to_string())
 }

@@ -13,7 +13,7 @@ use super::server::{Facts, Server};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Repeats the checks for ever. The reader itself notices a server that does not answer.
+/// Repeats the checks forever. The reader itself notices a server that does not answer.
 pub(super) async fn watch(settings: &Settings, facts: &Facts, mut events: Events) -> Infallible {
     loop {
         tokio::time::sleep(INTERVAL).await;
@@ -27,7 +27,7 @@ async fn check(settings: &Settings, facts: &Facts, events: &mut Events) -> Resul
     let mut server = Server::connect(settings).await?;
     server.timeout = settings.options.connect_timeout;
     let facts = facts.with_variables(server.variables().await?);
-    // No change has been missed yet. The reader meets each one that the binlog does not fully have.
+    // Only a warning: nothing is missed yet, and the reader detects incomplete events.
     if let Err(error) = facts.check(settings) {
         events.warn_once(&format!("{error}, or the task fails when it next connects"));
     }
@@ -36,7 +36,7 @@ async fn check(settings: &Settings, facts: &Facts, events: &mut Events) -> Resul
     Ok(())
 }
 
-/// Notes the tables of which a snapshot succeeds, and whose changes the binlog then lacks.
+/// Reports the tables that can be snapshotted but whose changes are not in the binlog.
 pub(super) async fn note_unlogged(settings: &Settings, facts: &Facts, server: &mut Server, events: &Events) -> Result<()> {
     let logs_updates = ["log_slave_updates", "log_replica_updates"].iter().all(|name| facts.variable(name) != "OFF");
     let lacks_updates = !logs_updates && is_replica(facts, server).await?;
@@ -59,7 +59,7 @@ pub(super) async fn note_unlogged(settings: &Settings, facts: &Facts, server: &m
     Ok(())
 }
 
-/// Only `read_only` tells of a replica whose status the user may not see.
+/// Falls back to `read_only` if the user may not query the replica status.
 async fn is_replica(facts: &Facts, server: &mut Server) -> Result<bool> {
     const UNKNOWN_OR_DENIED: &[u16] = &[1064, 1227];
     if facts.variable("read_only") == "ON" {

@@ -13,8 +13,8 @@ use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, Login, Row, Session, S
 use self::catalog::Texts;
 use crate::connection::{classify, code};
 
-/// The session refuses values that it would cut, stores a key of 0 as 0, takes a zero timestamp, and
-/// reads a backslash as an escape. Its other modes stay, because the user's query may depend on them.
+/// The session rejects values instead of truncating them, stores a key of 0 as 0, allows zero
+/// timestamps and honors backslash escapes. Other modes are kept for the user's query.
 const SQL_MODE: &str = "SET sql_mode = CONCAT(
     REPLACE(REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', 'STRICT_ALL_TABLES'), 'NO_ZERO_DATE', 'STRICT_ALL_TABLES'),
     IF(@@sql_mode = '', '', ','), 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO')";

@@ -1,5 +1,5 @@
-//! What a task remembers of the captured tables, so that it notices what happens to them without an
-//! event. It is stored as the offset of a source partition of its own, and only when it changes.
+//! The last known catalog state of the captured tables, used to detect changes without events. It
+//! is stored, when it changes, as the offset of a separate source partition.
 //!
 //! Names of columns and labels are digests here, which keeps the offset small.
 
@@ -24,7 +24,7 @@ pub(super) fn partition(prefix: &str) -> JsonMap {
     JsonMap::from_iter([("tables_of".to_owned(), prefix.into())])
 }
 
-/// It is never 0.
+/// Never returns 0.
 pub(super) fn digest(text: &str) -> u16 {
     let bytes = Md5::digest(text);
     u16::from_be_bytes([bytes[0], bytes[1]]).max(1)
@@ -32,7 +32,7 @@ pub(super) fn digest(text: &str) -> u16 {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Baseline {
-    /// A digest of the keys that choose the tables.
+    /// A digest of the table include and exclude lists.
     pub(super) lists: u16,
     pub(super) publication: (i64, i64),
     /// The tables that hold captured rows themselves.
@@ -46,16 +46,16 @@ pub(super) struct Known {
     /// The table under whose name the rows are captured, and that name.
     pub(super) carrier: i64,
     pub(super) name: TableId,
-    /// One of the facts that put it into the publication, or 0 if its changes do not arrive.
+    /// The OID of a catalog row that publishes the table, or 0 if its changes do not arrive.
     pub(super) membership: i64,
-    /// The transaction that has made it a partition.
+    /// The id of the transaction that attached the table as a partition.
     pub(super) link: i64,
-    /// The file with its rows. Each rewrite makes a new one.
+    /// The table's file node, which changes with each rewrite.
     pub(super) file: i64,
-    /// Digests of its key, and of the versions of all its columns with the keys that choose them.
+    /// A digest of the table's key. `shape` digests the column versions and column filters.
     pub(super) key: i64,
     pub(super) shape: i64,
-    /// By their numbers, with those that were dropped.
+    /// Indexed by column number, including dropped columns.
     pub(super) columns: Vec<KnownColumn>,
     /// The names that its columns have had. A copy may still have values under them.
     pub(super) former: Vec<u16>,
@@ -63,17 +63,16 @@ pub(super) struct Known {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct KnownColumn {
-    /// It is 0 for a dropped column.
+    /// A digest of the name, or 0 for a dropped column.
     pub(super) name: u16,
     /// The low bits of the transaction that has altered it last.
     pub(super) version: u16,
-    /// Whether it was added to rows that a copy has, and no event has shown its default yet.
+    /// Whether the column was added to already copied rows, and no event has its default yet.
     pub(super) is_unsent: bool,
     /// Whether the config keeps it out of the events.
     pub(super) is_left_out: bool,
 }
 
-/// The columns of a table as the catalog has them.
 #[derive(Default)]
 pub(super) struct Details {
     /// The transaction that has created the table.
@@ -87,12 +86,12 @@ pub(super) struct Detail {
     pub(super) is_key: bool,
     /// The transaction that has altered it last.
     pub(super) xid: i64,
-    /// The value of the rows that are older than the column, unless it is null or was written out.
+    /// The value in rows that predate the column, unless null or materialized by a rewrite.
     pub(super) missing: Option<String>,
 }
 
 impl Baseline {
-    /// Returns the state of now, and the details of the tables whose columns need a look.
+    /// Returns the current state, and details of the tables whose columns must be compared.
     pub(super) async fn read(
         session: &mut Session,
         settings: &Settings,
@@ -143,7 +142,7 @@ impl Baseline {
         [own].into_iter().chain(enums).chain(tables).map(|(key, value)| (key, value.to_string().into())).collect()
     }
 
-    /// Returns nothing for an offset that has another form.
+    /// Returns `None` for an offset in another format.
     pub(super) fn from_offset(offset: &JsonMap) -> Option<Baseline> {
         let (lists, publication) = serde_json::from_str(offset.get("publication")?.as_str()?).ok()?;
         let mut baseline = Baseline { lists, publication, ..Baseline::default() };

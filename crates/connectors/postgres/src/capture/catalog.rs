@@ -1,4 +1,4 @@
-//! Asks the catalog about tables, columns and types.
+//! Queries PostgreSQL's system catalog for tables, columns and types.
 
 use std::collections::HashMap;
 
@@ -14,25 +14,25 @@ pub(super) struct Listed {
     pub(super) oid: i64,
     pub(super) id: TableId,
     pub(super) is_captured: bool,
-    /// The table at the top of its partitions, or else itself.
+    /// The root of the table's partition tree, or the table itself.
     pub(super) root: i64,
     /// The table of which it is a partition, or else 0.
     pub(super) parent: i64,
-    /// The transaction that has made it a partition.
+    /// The id of the transaction that attached the table as a partition.
     pub(super) link: i64,
     pub(super) namespace: i64,
     /// A partitioned table has no rows and no file of its own.
     pub(super) holds_rows: bool,
     pub(super) file: i64,
-    /// Whether a publication can have it. PostgreSQL 12 takes no partitioned table.
+    /// Whether the table can be published. PostgreSQL 12 cannot publish partitioned tables.
     pub(super) is_logged: bool,
     pub(super) has_deferrable_key: bool,
-    /// Without a replica identity, a published table refuses updates and deletes. A partitioned one
+    /// Without a replica identity, a published table rejects updates and deletes. A partitioned one
     /// without partitions counts too, because they will inherit nothing but a primary key.
     pub(super) lacks_identity: bool,
     /// The words after `REPLICA IDENTITY`.
     pub(super) identity: String,
-    /// From PostgreSQL 18 on, `s` or `v` for each stored or virtual generated column of the identity.
+    /// Since PostgreSQL 18: `s` (stored) or `v` (virtual) per generated identity column.
     pub(super) generated_identity: String,
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn version(session: &mut Session) -> Result<i64> {
     Ok(session.query_one("SHOW server_version_num").await?.number(0))
 }
 
-/// A place in the log before which all that queries see has been committed.
+/// SQL for an LSN that follows every commit visible to queries.
 pub(super) const LOG_END: &str = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END";
 
 pub(super) async fn log_end(session: &mut Session) -> Result<Lsn> {
@@ -74,7 +74,7 @@ pub(super) fn sql_name(id: &TableId) -> String {
     format!("{}.{}", quoted(&id.namespace), quoted(&id.name))
 }
 
-/// Returns the tables that are not the system's, by name.
+/// Returns the non-system tables, sorted by name.
 pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result<Vec<Listed>> {
     const QUERY: &str = "SELECT c.oid, nspname, relname, coalesce(pg_partition_root(c.oid)::oid, c.oid),
           relpersistence = 'p' AND (relkind = 'r' OR version >= 130000), relreplident,
@@ -130,18 +130,18 @@ pub(super) struct Attribute {
     pub(super) is_required: bool,
     /// The expression of the default, or nothing.
     pub(super) default: String,
-    /// The place in the primary key, or else in the best unique index.
+    /// The position in the primary key, or else in the best unique index.
     pub(super) key_place: Option<i64>,
     /// Whether the log has the column for a deleted row.
     pub(super) in_identity: bool,
     pub(super) is_generated: bool,
 }
 
-/// Ends a query of a table's rows in `pg_index`, and chooses the one that is the key of its records.
+/// The SQL suffix that selects from `pg_index` the index used as the record key.
 pub(super) const KEY_INDEX: &str = "indisunique AND (indisvalid OR indisprimary) AND indexprs IS NULL AND indpred IS NULL
     ORDER BY indisprimary DESC, indisreplident DESC, indexrelid::regclass::name LIMIT 1";
 
-/// Returns the columns of the table that has a name now, or none.
+/// Returns the columns of the table that currently has this name, if any.
 pub(super) async fn attributes_by_name(session: &mut Session, id: &TableId) -> Result<Vec<Attribute>> {
     let query = format!(
         "SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
@@ -187,16 +187,16 @@ pub(super) struct PgType {
 pub(super) enum Shape {
     /// A type of the system or of an extension, which its name identifies.
     Base,
-    /// The type below it, and that one's modifier.
+    /// The underlying type and its modifier.
     Domain(u32, i32),
-    /// The type of the elements, and the character between them.
+    /// The element type and the delimiter.
     Array(u32, char),
     /// The labels, with commas between them.
     Enum(String),
     Other,
 }
 
-/// Some types, with those that they are made of.
+/// A set of types, including the types that they depend on.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Types {
     pub(super) by_oid: HashMap<u32, PgType>,

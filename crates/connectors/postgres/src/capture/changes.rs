@@ -1,4 +1,4 @@
-//! Turns the stream's messages into records, and keeps the position after them.
+//! Converts replication messages to records, and tracks the stream position.
 //!
 //! After a restart the server sends an unfinished transaction again from its beginning. Its changes
 //! up to the stored one are converted and then dropped, so that the transaction's counts are right.
@@ -29,9 +29,9 @@ pub(super) struct Changes {
     pub(super) tables: HashMap<u32, Option<Captured>>,
     pub(super) doubts: Doubts,
     provenance: Provenance,
-    /// Whether the open transaction has not got past the position yet.
+    /// Whether the open transaction is still replaying changes that were already sent.
     is_repeating: bool,
-    /// The place of the open transaction's last change, and the number of its changes there.
+    /// The LSN of the open transaction's last change, and the number of changes at that LSN.
     seen: (Lsn, u64),
     prefixes: Selection,
     message_topic: Arc<str>,
@@ -84,8 +84,7 @@ impl Changes {
         self.provenance.xid.is_some()
     }
 
-    /// Notes that the server has read its log up to `end`. This moves the position while only other
-    /// tables or databases change.
+    /// Advances the position to `end`, so that it moves while only uncaptured tables change.
     pub(super) fn keepalive(&mut self, end: Lsn) {
         if !self.in_transaction() {
             self.position.commit = self.position.commit.max(end);
@@ -164,7 +163,7 @@ impl Changes {
         (self.provenance.xid, self.provenance.origin, self.provenance.last_commit) = (None, None, Some(end));
     }
 
-    /// Debezium puts the place of each record into the transaction's id.
+    /// Debezium includes each record's LSN in the transaction id.
     fn name_transaction(&mut self, lsn: Lsn) {
         self.events.rename_transaction(|| format!("{}:{}", self.provenance.xid.unwrap_or(0), lsn.0));
     }
@@ -253,7 +252,7 @@ mod tests {
         changes
     }
 
-    /// Two transactions. The later one began first, and has three rows at one place.
+    /// Two transactions. The later one began first, and has three rows at one LSN.
     fn log(from: Lsn) -> Vec<(u64, Message<'static>)> {
         let tuple = |id: &'static str| Tuple { cells: vec![Cell::Text(id.as_bytes())], is_partial: false };
         let insert = |lsn, id| (lsn, Message::Row { relation: 1, change: RowChange::Insert(tuple(id)) });
@@ -268,7 +267,7 @@ mod tests {
         log
     }
 
-    /// Returns what some messages give after a position, and the position after them.
+    /// Applies some messages from a position. Returns their records and the new position.
     fn run(from: Position, messages: usize) -> (Vec<String>, Position) {
         let (mut changes, mut out) = (changes(), Vec::new());
         changes.resume(from);

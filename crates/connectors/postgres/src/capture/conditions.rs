@@ -1,5 +1,4 @@
-//! Reports what keeps the changes of captured tables from arriving as they are, in the catalog of
-//! one moment. A task checks this at its start, and then again and again.
+//! Checks the catalog, at startup and periodically, for settings that lose or alter changes.
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connector_capture::Events;
@@ -9,7 +8,7 @@ use super::config::Settings;
 use super::coverage::{Coverage, OPERATIONS};
 use crate::connection::quoted;
 
-/// A message names no more tables than this.
+/// The maximum number of tables listed in a message.
 const MAX_NAMES: usize = 5;
 
 pub(super) const GENERATED_ADVICE: &str = "give the publication publish_generated_columns = stored, or, for a virtual column, \
@@ -105,7 +104,7 @@ fn check_heirs(coverage: &Coverage, settings: &Settings, events: &Events) {
     }
 }
 
-/// Returns the trouble that leaves the events as they are.
+/// Returns warnings about problems that do not affect the events.
 fn warnings(coverage: &Coverage, settings: &Settings) -> Vec<String> {
     let (publication, bystanders) = (&coverage.publication, coverage.bystanders());
     let published = || coverage.tables.iter().filter(|table| table.is_logged && coverage.memberships(table).next().is_some());

@@ -1,4 +1,4 @@
-//! The keys of the connector, and what they say.
+//! The PostgreSQL CDC connector's config keys and parsed settings.
 //!
 //! Source: `PostgresConnectorConfig`.
 
@@ -115,7 +115,6 @@ pub(super) fn identities(text: &str) -> Result<Vec<(Patterns, String)>, String> 
     text.split(',').filter(|entry| !entry.trim().is_empty()).map(entry).collect()
 }
 
-/// A config, and what several parts derive from it.
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) config: Config,
@@ -147,7 +146,7 @@ impl Settings {
         Session::open(&self.options, false, self.limit).await
     }
 
-    /// Opens a session that takes the commands of replication, and SQL too.
+    /// Opens a replication session, which also accepts SQL.
     pub(super) async fn connect_to_replicate(&self) -> Result<Session> {
         Session::open(&self.options, true, self.limit).await
     }

@@ -1,7 +1,6 @@
-//! The tables and the publication at one moment, and under which name each table's changes come.
+//! A view of the tables and the publication, and the name under which each table is published.
 //!
-//! It follows the server's rules by itself, because `pg_publication_tables` waits for the lock of
-//! each table that a migration holds.
+//! It avoids `pg_publication_tables`, which blocks on tables that a migration has locked.
 
 use std::collections::HashMap;
 
@@ -11,7 +10,7 @@ use super::catalog::{self, Listed};
 use super::config::Settings;
 use super::session::{Session, literal};
 
-/// The codes of `skipped.operations` with PostgreSQL's words.
+/// The codes of `skipped.operations` with PostgreSQL's operation names.
 pub(super) const OPERATIONS: [(&str, &str); 4] = [("c", "insert"), ("u", "update"), ("d", "delete"), ("t", "truncate")];
 
 #[derive(Default)]
@@ -46,12 +45,12 @@ impl Publication {
         }))
     }
 
-    /// Only then does the server demand a replica identity of its tables.
+    /// Returns whether updates or deletes are published, which requires replica identities.
     pub(super) fn needs_identities(&self) -> bool {
         self.operations[1] || self.operations[2]
     }
 
-    /// Returns whether PostgreSQL 18 refuses a published table's updates for its generated columns.
+    /// Returns whether PostgreSQL 18 rejects a published table's updates for its generated columns.
     pub(super) fn blocks_updates(&self, table: &Listed) -> bool {
         let lacks = |storage: char| storage != 's' || !self.has_generated;
         self.needs_identities() && table.holds_rows && table.generated_identity.chars().any(lacks)
@@ -64,7 +63,7 @@ impl Publication {
 
 /// A table that the publication names.
 pub(super) struct Member {
-    /// Each `ADD TABLE` makes a new one.
+    /// The OID of the membership, which changes with each `ADD TABLE`.
     pub(super) oid: i64,
     /// Whether it has a row filter or a column list.
     pub(super) is_narrowed: bool,
@@ -75,7 +74,7 @@ pub(super) struct Coverage {
     pub(super) tables: Vec<Listed>,
     places: HashMap<i64, usize>,
     pub(super) members: HashMap<i64, Member>,
-    /// The published schemas, each with the id of that fact.
+    /// The published schemas, each with the OID of its membership.
     schemas: HashMap<i64, i64>,
     /// Tables that inherit from another, and foreign partitions, each with its parent.
     pub(super) heirs: Vec<(i64, i64)>,
@@ -118,23 +117,23 @@ impl Coverage {
         self.tables.iter().filter(|table| table.holds_rows)
     }
 
-    /// Returns a table, and then those of which it is a partition, from the nearest on.
+    /// Returns a table and its partition ancestors, nearest first.
     pub(super) fn lineage<'a>(&'a self, table: &'a Listed) -> impl Iterator<Item = &'a Listed> {
         std::iter::successors(Some(table), |table| self.table(table.parent))
     }
 
-    /// Returns the ids of the facts that put a table itself into the publication.
+    /// Returns the OIDs of the catalog rows that publish the table directly.
     pub(super) fn own_memberships(&self, table: &Listed) -> impl Iterator<Item = i64> + use<> {
         let for_all = self.publication.is_for_all.then_some(self.publication.oid);
         [for_all, self.members.get(&table.oid).map(|member| member.oid), self.schemas.get(&table.namespace).copied()].into_iter().flatten()
     }
 
-    /// Returns those too that do so through a table of which it is a partition.
+    /// Like `own_memberships`, including those of the table's partition ancestors.
     pub(super) fn memberships<'a>(&'a self, table: &'a Listed) -> impl Iterator<Item = i64> {
         self.lineage(table).flat_map(|table| self.own_memberships(table))
     }
 
-    /// Returns the table under whose name the server sends the changes of a leaf, if it sends them.
+    /// Returns the table under whose name a leaf's changes are published, if they are.
     pub(super) fn sender<'a>(&'a self, leaf: &'a Listed) -> Option<&'a Listed> {
         let topmost = self.lineage(leaf).filter(|table| self.own_memberships(table).next().is_some()).last();
         topmost.filter(|_| leaf.is_logged).map(|topmost| if self.publication.is_via_root { topmost } else { leaf })
@@ -145,13 +144,13 @@ impl Coverage {
         self.sender(leaf).filter(|sender| sender.is_captured)
     }
 
-    /// Returns the captured table whose topic gets them, or else should get them.
+    /// Returns the captured table whose topic gets, or should get, a leaf's changes.
     pub(super) fn carrier<'a>(&'a self, leaf: &'a Listed) -> Option<&'a Listed> {
         self.receiver(leaf).or_else(|| self.lineage(leaf).find(|table| table.is_captured))
     }
 
-    /// Returns the captured tables of which all changes come under other captured names, with the
-    /// tables that have those names. A partitioned table or else its partitions are such tables.
+    /// Maps each captured table that is published only under other captured names (those of its
+    /// root or of its partitions) to those tables.
     pub(super) fn bystanders(&self) -> HashMap<i64, Vec<&Listed>> {
         let (mut receivers, mut needed) = (HashMap::<i64, Vec<&Listed>>::new(), Vec::new());
         for leaf in self.leaves() {

@@ -1,13 +1,13 @@
 //! Finds the default that a column has in the schema of its events.
 //!
 //! Constants are evaluated here, and not by the server: a default may call any function of the
-//! table's owner, which must not run with the connector's rights.
+//! table's owner, which must not run with the connector's privileges.
 //!
 //! Source: `PostgresDefaultValueConverter`.
 //!
 //! Differs: Debezium knows only the literals of some types, and gives every column whose default
 //! is a function the type's zero. Here only a required column gets that zero or any other constant,
-//! because a converter puts the default in the place of each null.
+//! because a converter puts the default instead of each null.
 
 use bigdecimal::BigDecimal;
 use ottla_connect_api::{SchemaRef, Value};
@@ -25,14 +25,13 @@ const TEXTS: [&str; 2] = ["text", "character varying"];
 /// `expression` is what `pg_get_expr` prints.
 pub(super) fn default_of(type_name: &str, kind: &Kind, schema: &SchemaRef, forms: &Forms, expression: &str, is_key: bool) -> Option<Value> {
     let is_known_to_debezium = !expression.starts_with('(') && (zero(type_name).is_some() || matches!(kind, Kind::Enum(_)));
-    // A key's bytes depend on its schema, and they decide its partition and what compaction removes.
+    // A key's bytes depend on its schema, and determine partitioning and compaction.
     let given = evaluate(expression).filter(|_| is_known_to_debezium || !(schema.optional || is_key));
     let text = given.or_else(|| zero(type_name).filter(|_| !schema.optional && is_call(expression)).map(str::to_owned))?;
     constant(kind, schema, forms, &text).filter(fits_a_schema)
 }
 
-/// Java's `JsonConverter` fails on a struct that is a default, and Avro has no form for the
-/// optional items of one.
+/// Java's `JsonConverter` fails on struct defaults, and Avro on defaults with optional items.
 fn fits_a_schema(value: &Value) -> bool {
     match value {
         Value::Struct(_) => false,
@@ -78,7 +77,7 @@ impl Term<'_> {
         decimal(&self.text).ok().filter(|_| INTEGERS.contains(&self.type_name) || self.type_name.starts_with("numeric"))
     }
 
-    /// A cast that may round, cut or run a function of the type makes the value unknown.
+    /// A cast that may round, truncate or run a function makes the value unknown.
     fn survives_cast(&self, target: &str) -> bool {
         match self.number() {
             Some(_) if !self.text.contains('.') && (INTEGERS.contains(&target) || target.starts_with("numeric(")) => true,

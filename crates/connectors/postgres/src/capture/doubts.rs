@@ -1,11 +1,10 @@
-//! Finds the events that have got a large value which a later change had written.
+//! Detects events whose re-read TOAST value was actually written by a later change.
 //!
-//! A query returns the row of now, and does not tell since when a column has had its value. The
-//! stream does, once it has come to the moment of that query. So each value that was read from a
-//! newer version of its row stays in doubt until then. Only a change that writes that column under
-//! that key goes into the ledger, and a row whose other columns are busy leaves it empty.
+//! A lookup returns the current row, which may be newer than the event. Such a value stays
+//! unverified until the stream reaches the lookup's LSN. Only a change to that column of that row
+//! is recorded in the ledger, so updates of other columns cause no entry.
 //!
-//! The doubts travel in the offset, because the change that settles one may follow a restart.
+//! Unverified values are stored in the offset, because the deciding change may follow a restart.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -18,7 +17,7 @@ use super::position::Lsn;
 use super::tables::Captured;
 
 pub(super) const OFFSET_KEY: &str = "values_in_doubt";
-/// The most keys in memory, and in an offset. Beyond them, a change of any row counts.
+/// The maximum keys tracked in memory and in an offset. Beyond that, any row's change counts.
 const MAX_KEYS: usize = 200_000;
 const MAX_STORED_KEYS: usize = 1000;
 
@@ -27,12 +26,12 @@ pub(super) type Subject = (u32, String, Vec<String>);
 /// A subject with its `any_key` and its `keys`.
 type Stored = (Subject, u64, Vec<(u64, u64)>);
 
-/// A doubt lasts for the transactions whose commits begin before its place.
+/// The rows with unverified values. Each applies to commits that begin before its LSN.
 #[derive(Default)]
 struct Rows {
-    /// By the digests of the keys.
+    /// Keyed by the digest of the row's key.
     keys: HashMap<u64, Lsn>,
-    /// It stands for the keys that have found no room.
+    /// The LSN that covers all keys beyond the tracking limit.
     any_key: Lsn,
 }
 
@@ -51,7 +50,7 @@ pub(super) fn logged<'a>(old: Option<&Tuple<'a>>, new: &Tuple<'a>, index: usize)
     }
 }
 
-/// It is the same in each process. A key with a null has none.
+/// A digest that is stable across processes, or `None` for a key with a null.
 pub(super) fn digest<'a>(key: impl Iterator<Item = Cell<'a>>) -> Option<u64> {
     let mut hasher = Md5::new();
     for cell in key {
@@ -63,7 +62,7 @@ pub(super) fn digest<'a>(key: impl Iterator<Item = Cell<'a>>) -> Option<u64> {
 }
 
 impl Doubts {
-    /// An offset with another form has none.
+    /// Returns an empty set for an offset in another format.
     pub(super) fn from_offset(offset: &JsonMap) -> Doubts {
         let text = offset.get(OFFSET_KEY).and_then(|text| text.as_str());
         let stored: Vec<Stored> = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
@@ -73,7 +72,7 @@ impl Doubts {
         Doubts { subjects: stored.into_iter().map(restored).collect(), commit: Lsn(0) }
     }
 
-    /// Returns the place just behind the beginning of the open transaction's commit.
+    /// Returns the LSN just after the start of the open transaction's commit record.
     pub(super) fn own_end(&self) -> Lsn {
         Lsn(self.commit.0.saturating_add(1))
     }
@@ -85,12 +84,12 @@ impl Doubts {
         *known = end.max(*known);
     }
 
-    /// Enters in the ledger the values in doubt that a change of the open transaction has written.
+    /// Records in the ledger the unverified values that this change has written.
     pub(super) fn see(&mut self, relation: u32, captured: &Captured, change: &RowChange<'_>, events: &Events) {
         let (old, new) = match change {
             RowChange::Insert(new) => (None, new),
             RowChange::Update(old, new) => (old.as_ref(), new),
-            // A query that finds a row after a delete finds that of an insert.
+            // A lookup that finds a row after a delete has found a later insert.
             RowChange::Delete(_) => return,
         };
         let place = |name: &String| captured.attributes.iter().take(new.cells.len()).position(|it| it.name == *name);
@@ -108,8 +107,8 @@ impl Doubts {
         }
     }
 
-    /// Forgets the doubts that the stream has passed, and returns the others for an offset. Those of
-    /// the open transaction stay out, because a new task reads that from its beginning.
+    /// Forgets the entries that the stream has passed, and returns the others for an offset. Those
+    /// of the open transaction stay out, because a new task reads that from its beginning.
     pub(super) fn settle(&mut self, reached: Lsn) -> Option<String> {
         self.subjects.retain(|_, rows| {
             rows.keys.retain(|_, end| *end > reached);
@@ -146,7 +145,7 @@ mod tests {
         Tuple { cells: vec![Cell::Text(id.as_bytes()), body], is_partial: false }
     }
 
-    /// The bodies of the rows from 0 on are in doubt up to the place 20.
+    /// Marks the bodies of the first `count` rows as unverified up to LSN 20.
     fn doubts(count: usize) -> Doubts {
         let mut doubts = Doubts::default();
         for id in (0..count).map(|id| id.to_string()) {

@@ -1,5 +1,4 @@
-//! Compares the captured tables with their baseline, and finds the rows that have come, gone or
-//! changed without an event.
+//! Compares the captured tables with their baseline to find row changes that had no event.
 //!
 //! The catalog does not say what a migration has done to the values. So a rewrite counts as a
 //! change, unless a `VACUUM FULL` or a truncate in the stream explains it.
@@ -24,12 +23,12 @@ use super::tables::has_default;
 pub(super) struct Evidence {
     /// The digests of the names of columns, by table.
     pub(super) columns: HashMap<i64, HashSet<u16>>,
-    /// The tables that it has described under another name than the baseline has.
+    /// The tables that the stream described under a different name than the baseline's.
     pub(super) other_names: HashSet<i64>,
     pub(super) truncated: HashSet<i64>,
-    /// Those of the comparison before, whose queries may not have seen the truncate yet.
+    /// The previous comparison's truncates, which its queries may not have seen yet.
     pub(super) truncated_earlier: HashSet<i64>,
-    /// The rewritten tables whose truncate may still come, each with the place before which it would.
+    /// The rewritten tables whose truncate event may still arrive, each with its deadline LSN.
     pub(super) suspects: HashMap<i64, Lsn>,
 }
 
@@ -41,7 +40,7 @@ pub(super) struct Comparison<'a> {
     pub(super) evidence: &'a Evidence,
     /// How far the stream has come.
     pub(super) reached: Lsn,
-    /// SQL for a transaction such that the comparison before has seen all older ones.
+    /// SQL for a transaction id below which the previous comparison has seen everything.
     pub(super) horizon: &'a str,
     pub(super) drift: Drift,
 }
@@ -64,7 +63,7 @@ fn renamed(name: &TableId, events: &Events) -> Discrepancy {
 }
 
 impl Comparison<'_> {
-    /// It leaves in `now` what the next comparison must know.
+    /// Runs the comparison, and updates `now` with the state that the next one needs.
     pub(super) async fn run(mut self, before: &Baseline, now: &mut Baseline, details: &HashMap<i64, Details>) -> Result<Drift> {
         let coverage = self.coverage;
         for (oid, old) in &before.tables {
@@ -91,12 +90,12 @@ impl Comparison<'_> {
         Ok(self.drift)
     }
 
-    /// Enters rows that the topic lacks, or has in an old state.
+    /// Reports rows that are missing or stale in the topic.
     fn stale(&mut self, kind: &'static str, name: &TableId, problem: &str) {
         self.drift.found.push(Discrepancy::new(kind, name, problem, self.events.read_again(name)));
     }
 
-    /// Enters rows that may also be gone.
+    /// Reports rows that may also have been deleted without an event.
     fn left_over(&mut self, kind: &'static str, name: &TableId, problem: &str) {
         self.drift.found.push(Discrepancy::new(kind, name, problem, self.events.refill(name)));
     }
@@ -109,7 +108,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Enters the rows of a leaf that have left the table under whose name they were captured.
+    /// Reports a leaf table that has left the table under whose name it was captured.
     fn departure(&mut self, oid: i64, old: &Known) {
         let coverage = self.coverage;
         let is_partition = |leaf| coverage.lineage(leaf).any(|table| table.oid == old.carrier);
@@ -134,7 +133,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// Enters the changes of a leaf that have not come under its present name.
+    /// Reports a leaf's changes that were not published under its current name.
     async fn route(&mut self, leaf: &Listed, old: &Known, known: &Known, is_altered_in_vain: bool) -> Result<()> {
         if known.membership == 0 {
             return Ok(());
@@ -184,7 +183,7 @@ impl Comparison<'_> {
         self.coverage.publication.has_truncates() && known.carrier == leaf.oid
     }
 
-    /// The server refuses SET UNLOGGED for a table that a publication names, so only a column's
+    /// The server rejects SET UNLOGGED for a table that a publication names, so only a column's
     /// migration changes its rows without an event. A new table's columns do not show one from the
     /// transaction that has created it, so such a table remains a suspect.
     fn is_protected(&self, leaf: &Listed, known: &Known) -> bool {
@@ -203,7 +202,7 @@ impl Comparison<'_> {
 
     /// Returns whether a harmless rewrite may have followed one that has changed the rows.
     async fn may_hide_another(&mut self, leaf: &Listed, known: &Known) -> Result<bool> {
-        // The horizon has passed the rewrite that has made a table a suspect.
+        // The rewrite that made the table a suspect is already older than the horizon.
         if self.evidence.suspects.contains_key(&leaf.oid) {
             return Ok(true);
         }
@@ -249,8 +248,7 @@ impl Comparison<'_> {
         Ok(is_explained)
     }
 
-    /// Returns whether the rows that are older than a column have the default of its schema, which
-    /// is what a sink gives them.
+    /// Returns whether rows that predate a column hold its schema default, as a sink assumes.
     async fn is_default(&mut self, known: &Known, detail: &Detail) -> Result<bool> {
         let mut attributes = catalog::attributes(self.session, known.carrier).await?;
         attributes.retain(|attribute| attribute.name == detail.name);
@@ -258,7 +256,7 @@ impl Comparison<'_> {
         Ok(attributes.first().is_some_and(|attribute| has_default(attribute, &types, self.forms, detail.missing.as_deref())))
     }
 
-    /// Judges a rewrite that no column explains. `file` is the one before it.
+    /// Classifies a rewrite that no column change explains. `file` is the previous file node.
     async fn rewrite(&mut self, leaf: &Listed, file: i64, known: &mut Known) -> Result<()> {
         let Evidence { truncated, truncated_earlier, suspects, .. } = self.evidence;
         if known.membership == 0 || truncated.contains(&known.carrier) || truncated_earlier.contains(&known.carrier) {
@@ -295,7 +293,7 @@ impl Comparison<'_> {
             self.arrival(leaf, known);
             return Ok(());
         }
-        // A table's first file has the table's own number.
+        // A table's first file node equals its OID.
         let (is_rewritten, mut is_explained) = (leaf.file != leaf.oid, false);
         for (index, detail) in details.columns.iter().enumerate() {
             if detail.is_dropped || (detail.xid == details.birth && detail.missing.is_none()) {
@@ -319,7 +317,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Enters the columns of an enum of which a label has been renamed.
+    /// Reports the columns of an enum type whose label was renamed.
     async fn relabeled(&mut self, enum_oid: i64, now: &Baseline) -> Result<()> {
         let query = format!(
             "WITH RECURSIVE users(id) AS (SELECT {enum_oid}::oid UNION SELECT t.oid FROM users, pg_type t WHERE id IN (typbasetype, typelem))

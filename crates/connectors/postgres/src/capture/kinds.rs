@@ -1,4 +1,4 @@
-//! Sorts PostgreSQL's types into the kinds that events tell apart, and gives each its schema.
+//! Classifies PostgreSQL's types by their representation in events, and builds their schemas.
 //!
 //! Source: `PostgresValueConverter.schemaBuilder`, and the JDBC driver's `TypeInfoCache`.
 
@@ -15,7 +15,7 @@ const UNLIMITED: i64 = i32::MAX as i64;
 /// Domains and arrays do not nest deeper than this in a real database.
 const MAX_DEPTH: usize = 32;
 
-/// The forms that the config chooses for values.
+/// The config settings that control value conversion.
 #[derive(Clone, Debug)]
 pub(super) struct Forms {
     pub(super) modes: Modes,
@@ -24,7 +24,7 @@ pub(super) struct Forms {
     pub(super) money_scale: i32,
     pub(super) includes_unknown: bool,
     pub(super) placeholder: Placeholder,
-    /// Whether the config names the placeholder, and so asks for it.
+    /// Whether the config sets the placeholder explicitly, and so opts in to it.
     wants_placeholder: bool,
     reselectors: Reselectors,
 }
@@ -52,7 +52,7 @@ impl Forms {
     }
 }
 
-/// A number in a kind of time is its precision.
+/// A column type's representation. The time variants hold their precision.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Kind {
     Boolean,
@@ -90,7 +90,7 @@ pub(super) enum Kind {
     Omitted,
 }
 
-/// A column's type below its domains.
+/// A column's type, with domains resolved to their base types.
 pub(super) struct Resolved {
     pub(super) kind: Kind,
     /// The length and the scale as the JDBC driver reports them.

@@ -1,4 +1,4 @@
-//! The replication connection while it streams: reports to the server, and notices its silence.
+//! The streaming replication connection: sends status updates and detects a dead server.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ use crate::connection::{has_code, quoted};
 /// The server writes each message by itself. A pause after a short read lets them gather, which
 /// saves most system calls and makes larger batches.
 const GATHERING: Duration = Duration::from_millis(5);
-/// A query gets at least so long, however short the server's `wal_sender_timeout` is.
+/// The minimum query timeout, however short the server's `wal_sender_timeout` is.
 pub(super) const QUERY_LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) struct Link {
     pub(super) session: Session,
-    /// The server's process.
+    /// The process id of the WAL sender.
     pid: i64,
     /// How far the server has sent.
     pub(super) received: Lsn,
@@ -49,12 +49,12 @@ impl Link {
         session.begin(&format!("START_REPLICATION SLOT {} LOGICAL {from} ({options})", quoted(settings.slot()))).await?;
         while session.next().await?.tag != b'W' {}
 
-        // The server would silently start at a later place. Now that the slot is ours, it stays put.
+        // The server would silently start at a later LSN. The slot cannot move while we hold it.
         let found = slot::look_up(catalog, settings).await?;
         if let Some(gap) = slot::gap(found.as_ref(), settings, from).filter(|_| from != Lsn(0)) {
             return Err(slot::lost(&gap, from));
         }
-        // A server that has time to answer does so after half of its own limit at the latest.
+        // A responsive server replies within half of its `wal_sender_timeout`.
         let servers_limit = Duration::from_millis(u64::try_from(facts.number(0)).ok().filter(|ms| *ms > 0).unwrap_or(60_000));
         let limit = servers_limit.min(settings.limit);
         let interval = settings.config.millis("status.update.interval.ms").min(limit / 3);
@@ -72,15 +72,15 @@ impl Link {
         })
     }
 
-    /// Confirms what is stored, and asks for a sign of life.
+    /// Confirms the stored LSN to the server, and requests a keepalive.
     async fn report(&mut self, outlet: &mut Outlet) -> Result<()> {
         self.confirmed = self.confirmed.max(*outlet.stored.borrow_and_update());
         self.next_report = Instant::now() + self.interval;
         self.send_status(self.confirmed, true).await
     }
 
-    /// Answers a keepalive. A server that shuts down asks until all that it has sent is confirmed,
-    /// or is received by a client that confirms nothing. So this answer confirms nothing.
+    /// Replies to a keepalive without a flush LSN. A server that shuts down waits until everything
+    /// is confirmed, or else is received by a client that reports no flush LSN.
     pub(super) async fn answer(&mut self) -> Result<()> {
         self.send_status(Lsn(0), false).await
     }
@@ -117,15 +117,15 @@ impl Link {
         }
     }
 
-    /// The server decodes a large transaction that has nothing for us without a word. A new
-    /// connection would begin the same work again, so this fails only if the process is not at work.
+    /// The server is silent while it decodes a large transaction with no published changes.
+    /// Reconnecting would restart that work, so this fails only if the WAL sender is not busy.
     async fn check_silence(&mut self, outlet: &mut Outlet, settings: &Settings) -> Result<()> {
         let question = timeout(QUERY_LIMIT, is_at_work(settings, self.pid));
         match self.during(outlet, question).await? {
             Ok(Ok(true)) => tracing::info!("the server is decoding a large transaction, and has sent nothing for {:?}", self.limit),
             // A server without a free connection is alive, and would not take a new stream.
             Ok(Err(error)) if has_code(&error, "53300") => {}
-            // It may have just finished.
+            // The WAL sender may have just finished decoding.
             _ => {
                 timeout(self.limit / 3, self.session.fill()).await.map_err(|_| self.session.silent(self.limit))??;
             }
@@ -134,7 +134,7 @@ impl Link {
         Ok(())
     }
 
-    /// Waits for other work. However long that takes, the server hears from us.
+    /// Awaits `work`, and keeps sending status updates meanwhile.
     pub(super) async fn during<T>(&mut self, outlet: &mut Outlet, work: impl Future<Output = T>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         loop {
@@ -146,7 +146,7 @@ impl Link {
         }
     }
 
-    /// Hands a batch to the worker. However long that takes, the server hears from us.
+    /// Hands a batch to the worker, and keeps sending status updates meanwhile.
     pub(super) async fn deliver(&mut self, batch: SourceBatch, outlet: &mut Outlet, settings: &Settings) -> Result<()> {
         let (batches, start) = (outlet.batches.clone(), Instant::now());
         let mut next_probe = start + Duration::from_secs(5);
@@ -156,7 +156,7 @@ impl Link {
                 changed = outlet.stored.changed() => self.on_stored(changed.is_ok(), outlet).await?,
                 permit = batches.reserve() => {
                     permit.map_err(|_| stopped())?.send(Ok(batch));
-                    // The server had no chance to be heard.
+                    // Time in which we did not read does not count as server silence.
                     self.last_heard += start.elapsed();
                     return Ok(());
                 }
@@ -177,7 +177,7 @@ impl Link {
     }
 }
 
-/// Returns whether a process has the slot, and waits neither for its client nor for more log.
+/// Returns whether the slot's WAL sender is busy, not waiting for its client or for WAL.
 async fn is_at_work(settings: &Settings, pid: i64) -> Result<bool> {
     let query = format!(
         "SELECT FROM pg_replication_slots JOIN pg_stat_activity ON pid = active_pid
@@ -191,7 +191,7 @@ async fn is_at_work(settings: &Settings, pid: i64) -> Result<bool> {
 }
 
 /// A server does not shut down before we have read all that it has sent, and while the worker is
-/// paused we read nothing. Only a new login shows what the server is waiting for.
+/// paused we read nothing. Only a new connection attempt reveals the shutdown.
 async fn check_not_shutting_down(settings: &Settings, limit: Duration) -> Result<()> {
     match timeout(limit, settings.connect()).await {
         Ok(Ok(session)) => session.close().await,

@@ -11,7 +11,7 @@ use super::text;
 pub(super) struct Loss {
     pub(super) kind: &'static str,
     pub(super) problem: &'static str,
-    /// What keeps such values. The rows that were sent before must then be read again.
+    /// The fix that preserves such values. Rows already sent must then be re-read.
     pub(super) remedy: &'static str,
 }
 
@@ -63,7 +63,7 @@ pub(super) const LOOKALIKE: Loss = Loss {
     remedy: "set another unavailable.value.placeholder in the source and in its sinks",
 };
 
-/// Returns whether [`loss`] can find one in a kind. Most columns are spared its work.
+/// A fast check of whether [`loss`] can report anything for this kind.
 pub(super) fn is_possible(kind: &Kind, forms: &Forms) -> bool {
     match kind {
         Kind::Numeric(_) => forms.modes.decimal == DecimalMode::Double,
@@ -73,7 +73,7 @@ pub(super) fn is_possible(kind: &Kind, forms: &Forms) -> bool {
     }
 }
 
-/// `text` is a value that has been converted.
+/// Returns what converting the value `text` has lost, if anything.
 pub(super) fn loss(kind: &Kind, forms: &Forms, text: &str) -> Option<Loss> {
     let (numbers, times) = (forms.modes.decimal, forms.modes.time);
     let has_microseconds = || text.split_once('.').is_some_and(|(_, fraction)| fraction.bytes().take_while(u8::is_ascii_digit).count() > 3);
@@ -103,7 +103,7 @@ pub(super) fn loss(kind: &Kind, forms: &Forms, text: &str) -> Option<Loss> {
     }
 }
 
-/// A consumer takes a double for the shortest number that gives it.
+/// Returns whether the number equals the shortest decimal form of its nearest double.
 fn fits_a_double(number: &BigDecimal) -> bool {
     let nearest = number.to_plain_string().parse::<f64>().map(|double| double.to_string());
     nearest.is_ok_and(|text| decimal(&text).is_ok_and(|nearest| nearest == *number))

@@ -57,7 +57,7 @@ pub(crate) fn plugin() -> Plugin {
     Plugin::source("io.debezium.connector.postgresql.PostgresConnector", config::config_def, || Box::new(PostgresConnector))
 }
 
-/// Gives any bytes to the parsers.
+/// The fuzz target for the PostgreSQL parsers.
 pub fn fuzz(bytes: &[u8]) {
     let _ = (pgoutput::parse(bytes), reader::Reader::new(bytes).data_row(), reader::Reader::new(bytes).row_description());
     let text = String::from_utf8_lossy(bytes);

@@ -1,5 +1,5 @@
-//! The rows and the columns to which a publication limits a table. A snapshot keeps to them, or it
-//! would send what is meant to stay in the database, and what no later change would correct.
+//! A publication's row filter and column list for a table. Snapshots apply them too, or they would
+//! emit unpublished data that no later change would correct.
 
 use ottla_connect_api::Result;
 
@@ -38,8 +38,8 @@ impl Narrowing {
         Ok(Narrowing { filter: texts(0).next(), columns: texts(1).collect(), identity: texts(2).collect() })
     }
 
-    /// Makes the replica identity the key if the list has that and not the table's own key. The
-    /// changes have that key, and would otherwise never replace or delete a row of the snapshot.
+    /// Uses the replica identity as the key if the column list includes it but not the table's key.
+    /// Streamed changes use that key, and would otherwise never match the snapshot's rows.
     pub(super) fn choose_key(&self, attributes: &mut [Attribute]) {
         let lacks_key = attributes.iter().any(|it| it.key_place.is_some() && !self.columns.contains(&it.name));
         if lacks_key && !self.identity.is_empty() && self.identity.iter().all(|name| self.columns.contains(name)) {
@@ -49,7 +49,7 @@ impl Narrowing {
         }
     }
 
-    /// The key stays, because nothing else tells the rows apart.
+    /// Key columns are always kept, because nothing else identifies the rows.
     pub(super) fn keeps(&self, attribute: &Attribute) -> bool {
         self.columns.is_empty() || attribute.key_place.is_some() || self.columns.contains(&attribute.name)
     }

@@ -1,4 +1,4 @@
-//! The way from the running capture to the worker, and back.
+//! The channels between the background capture and the worker.
 
 use ottla_connect_api::{ConnectError, JsonMap, Offsets, Record, Result, SourceBatch};
 use ottla_connector_capture::incremental::Snapshots;
@@ -21,7 +21,7 @@ pub(super) struct Outlet {
     pub(super) max_records: usize,
     /// The offsets of other partitions, which go with the next position.
     pub(super) waiting: Mutex<Offsets>,
-    /// What each position carries of the values in doubt.
+    /// The serialized unverified TOAST values, attached to each position.
     pub(super) doubts: Option<String>,
 }
 

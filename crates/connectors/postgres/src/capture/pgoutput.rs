@@ -41,7 +41,7 @@ pub(super) enum Message<'a> {
         name: Cow<'a, str>,
     },
     Relation(Relation),
-    /// The catalog says more about a type than this message does.
+    /// Ignored, because the catalog has more information about the type.
     Type,
     Row {
         relation: u32,
@@ -92,9 +92,9 @@ pub(super) struct Tuple<'a> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Cell<'a> {
     Null,
-    /// A large value that an update has left as it was.
+    /// A TOAST value that an update left unchanged.
     Unchanged,
-    /// The same, after a query has found that its row has left the table. The server never sends it.
+    /// An unchanged value whose row a lookup no longer found. The server never sends this.
     Gone,
     Text(&'a [u8]),
 }

@@ -1,5 +1,4 @@
-//! Decides from the snapshot mode, the stored offset and the slot where a task begins, and makes
-//! what the server lacks for that.
+//! Decides where a task starts, from snapshot mode, offset and slot, and prepares the server.
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Context, Result};
@@ -17,16 +16,16 @@ use super::{publication, slot};
 /// The steps of a task, in their order.
 #[derive(Default)]
 pub(super) struct Plan {
-    /// A stored position and the gap after it, of which later tasks must know too.
+    /// A stored position and the reason for the gap after it, to persist for later tasks.
     pub(super) loss: Option<(Position, String)>,
-    /// The error with which the task then ends.
+    /// The error with which the task fails after storing `loss`.
     pub(super) failure: Option<ConnectError>,
     /// The position that the stream continues.
     pub(super) resume: Option<Position>,
     /// A position to store at once, so that the loss of the slot would be noticed.
     pub(super) first: Option<Position>,
     pub(super) catch_up: Option<Part>,
-    /// A session whose transaction sees what was committed before this place.
+    /// A session whose transaction sees everything committed before this LSN.
     pub(super) snapshot: Option<(Session, Lsn)>,
     pub(super) streams: bool,
 }
@@ -150,7 +149,7 @@ pub(super) async fn make(
     Ok(plan)
 }
 
-/// Without a stream there is no need for a slot, which would only keep the log for ever.
+/// Without a stream there is no need for a slot, which would only keep the log forever.
 async fn snapshot_only(mut session: Session, stored: Option<Position>) -> Result<Plan> {
     if stored.is_some() {
         session.close().await;

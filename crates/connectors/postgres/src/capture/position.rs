@@ -1,11 +1,11 @@
-//! A place in the stream of changes, and its form as Debezium's offset.
+//! A position in the replication stream, and its encoding as Debezium's offset.
 //!
 //! The log interleaves transactions, so a change's own LSN does not say what has been sent. The
 //! end of the last commit does, together with the last change of the transaction that follows it.
 //!
 //! Source: `PostgresOffsetContext`.
 //!
-//! Differs: `lsn_count` is ours. `COPY` writes many rows at one LSN, and it counts them.
+//! Differs: `lsn_count` is an extension. It counts the rows that `COPY` writes at one LSN.
 
 use std::fmt::{self, Display};
 
@@ -19,7 +19,7 @@ impl Lsn {
     pub(super) fn parse(text: &str) -> Result<Lsn> {
         let half = |half| u32::from_str_radix(half, 16).ok().map(u64::from);
         let lsn = text.split_once('/').and_then(|(high, low)| Some(Lsn(half(high)? << 32 | half(low)?)));
-        lsn.ok_or_else(|| ConnectError::failed(format!("PostgreSQL has sent {text:?} as a place in its log")))
+        lsn.ok_or_else(|| ConnectError::failed(format!("PostgreSQL has sent the invalid LSN {text:?}")))
     }
 }
 
@@ -31,20 +31,20 @@ impl Display for Lsn {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
-    /// All transactions that were committed before this place have been sent.
+    /// All transactions committed before this LSN have been sent.
     pub(super) commit: Lsn,
     pub(super) partial: Option<Partial>,
     /// The time of the last transaction.
     pub(super) micros: i64,
 }
 
-/// The last message that was sent of a transaction.
+/// The last message sent from an unfinished transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Partial {
     pub(super) xid: u32,
     /// One of [`KINDS`].
     pub(super) kind: &'static str,
-    /// It is 0 for the beginning.
+    /// 0 for the BEGIN message.
     pub(super) lsn: Lsn,
     /// The number of changes at `lsn`. Debezium's offset only tells that one record was sent.
     pub(super) count: Option<u64>,
@@ -52,7 +52,7 @@ pub(super) struct Partial {
 
 const KINDS: [&str; 6] = ["BEGIN", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "MESSAGE"];
 
-/// The key that says why the changes after an offset are gone. The server may stop showing that.
+/// The offset key that records why later changes are lost, as the server may stop showing it.
 pub(super) const LOST: &str = "lost";
 
 pub(super) fn partition(prefix: &str) -> JsonMap {

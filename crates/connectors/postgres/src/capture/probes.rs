@@ -1,7 +1,7 @@
-//! Asks a table whether a migration has found rows in it, which the catalog does not say.
+//! Probes whether a table had rows when it was migrated, which the catalog does not record.
 //!
-//! Each question reads a few rows at most, and does not wait for a lock. Without an answer it
-//! assumes the worse, because an entry too many costs only a snapshot.
+//! Each probe reads few rows and never waits for a lock. If it fails it assumes the worst, because
+//! a false ledger entry costs only a snapshot.
 
 use ottla_connect_api::Result;
 
@@ -11,7 +11,7 @@ use super::session::Session;
 /// The oldest rows of a table are among its first ones.
 const SAMPLE: usize = 10_000;
 
-/// Returns the first value of a query's last row, unless the server has refused it.
+/// Returns the first value of a query's last row, unless the server has rejected it.
 async fn ask(session: &mut Session, query: &str) -> Result<Option<String>> {
     let mut answer = None;
     let take = |cells: &[Option<&[u8]>]| answer = cells.first().copied().flatten().map(|text| String::from_utf8_lossy(text).into_owned());
@@ -27,7 +27,7 @@ fn sample(table: &Listed) -> String {
     format!("(SELECT xmin, cmin FROM ONLY {} LIMIT {SAMPLE}) sampled", sql_name(&table.id))
 }
 
-/// The size also shows the rows of open transactions, and needs no right to the table.
+/// Uses the table's size, which includes uncommitted rows and needs no table privilege.
 pub(super) async fn has_rows(session: &mut Session, table: &Listed) -> Result<bool> {
     may_hold(session, &format!("pg_relation_size({}) > 0", table.oid)).await
 }
@@ -43,12 +43,11 @@ pub(super) async fn has_rows_before(session: &mut Session, table: &Listed, marks
     Ok(has_rows(session, table).await? && may_hold(session, &condition).await?)
 }
 
-/// Returns whether a table that has just appeared had rows before its changes came under the name
-/// of its carrier: before it was renamed, attached or published.
+/// Returns whether a new table had rows before it was renamed, attached or published.
 pub(super) async fn has_joined_late(session: &mut Session, lineage: &[&Listed], carrier: &Listed, membership: i64) -> Result<bool> {
     let leaf = lineage[0];
     let partitions: Vec<i64> = lineage.iter().filter(|table| table.parent != 0).map(|table| table.oid).collect();
-    // Publishing does not lock writers out, so the age of a row proves nothing against it.
+    // Publishing does not block writers, so a row's age proves nothing here.
     let is_published_later = format!(
         "EXISTS (SELECT FROM pg_publication_rel r, pg_attribute birth
            WHERE r.oid = {membership} AND attrelid = {} AND attnum = -1 AND age(r.xmin) BETWEEN 0 AND age(birth.xmin) - 1)",
@@ -66,8 +65,8 @@ pub(super) async fn has_joined_late(session: &mut Session, lineage: &[&Listed], 
     has_rows_before(session, leaf, &marks).await
 }
 
-/// Returns the transaction of a table's last rewrite, if that has kept its table of large values.
-/// `VACUUM FULL`, `CLUSTER` and `TRUNCATE` give that a new file, and `ALTER TABLE` replaces it. One
+/// Returns the transaction of a table's last rewrite, if that has kept its TOAST table. `VACUUM
+/// FULL`, `CLUSTER` and `TRUNCATE` give that a new file, and `ALTER TABLE` replaces it. One
 /// transaction may do both, so it must also be from another transaction.
 pub(super) async fn vacuum_or_truncate_of(session: &mut Session, table: &Listed) -> Result<Option<i64>> {
     let query = format!(
@@ -94,13 +93,13 @@ pub(super) async fn vacuum_of(session: &mut Session, table: &Listed) -> Result<O
 }
 
 /// Returns whether a table has a row that is older than the transaction `horizon`. `ALTER TABLE`
-/// writes all rows anew, and a later `VACUUM FULL` keeps that age.
+/// rewrites all rows, and a later `VACUUM FULL` keeps that age.
 pub(super) async fn has_old_row(session: &mut Session, table: &Listed, horizon: &str) -> Result<bool> {
     let query = format!("SELECT EXISTS (SELECT FROM {} WHERE age(xmin) NOT BETWEEN 0 AND age({horizon}))", sample(table));
     Ok(ask(session, &query).await?.as_deref() == Some("t"))
 }
 
-/// Returns the same of its table of large values, which `ALTER TABLE` replaces and `TRUNCATE` keeps.
+/// Like `has_old_row`, for the TOAST table, which `ALTER TABLE` replaces and `TRUNCATE` keeps.
 pub(super) async fn has_old_toast(session: &mut Session, table: &Listed, horizon: &str) -> Result<bool> {
     let query = format!(
         "SELECT age(birth.xmin) NOT BETWEEN 0 AND age({horizon})

@@ -1,6 +1,6 @@
-//! Makes the publication, gives it the captured tables, and sets their replica identities.
+//! Creates the publication, adds the captured tables, and sets their replica identities.
 //!
-//! Invariant: none of this makes PostgreSQL 18 refuse the updates of a table with a generated column.
+//! Invariant: this never makes PostgreSQL 18 reject updates to tables with generated columns.
 //!
 //! Source: `PostgresReplicationConnection.initPublication`, `ReplicaIdentityMapper`.
 
@@ -17,7 +17,7 @@ use super::coverage::{Coverage, OPERATIONS, Publication};
 use super::session::{Session, literal};
 use crate::connection::{has_code, quoted};
 
-/// It must come before the slot, because the server decodes each change with the catalog of its time.
+/// Must precede creating the slot, as each change is decoded with the catalog of its time.
 pub(super) async fn prepare(session: &mut Session, settings: &Settings) -> Result<()> {
     // While ALTER TABLE waits for its lock, all other queries of that table wait behind it.
     session.query(&format!("SET lock_timeout = {}", settings.config.integer("snapshot.lock.timeout.ms"))).await?;
@@ -50,7 +50,7 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
         }
     }
     for table in &tables {
-        // The partitions decide what the log has, and the server does not pass the setting on.
+        // Each partition's own identity determines the WAL, and it is not inherited.
         let wanted = chosen.get(&table.oid).or(chosen.get(&table.root).filter(|identity| **identity == "FULL"));
         if let Some(identity) = wanted.filter(|identity| table.identity != **identity) {
             set_identity(session, table, identity).await?;
@@ -59,8 +59,8 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
     Ok(())
 }
 
-/// Any publication of the table may lack a column of the new identity, and the server then refuses
-/// each update. It also refuses to explain one, which undoes the change before anybody sees it.
+/// If a publication lacks a column of the new identity, the server rejects all updates. An EXPLAIN
+/// of an update fails too, which rolls the change back before it is visible.
 async fn set_identity(session: &mut Session, table: &Listed, identity: &str) -> Result<()> {
     let (name, oid) = (sql_name(&table.id), table.oid);
     let statement = format!("ALTER TABLE {name} REPLICA IDENTITY {identity}");
@@ -121,7 +121,7 @@ async fn creation(session: &mut Session, settings: &Settings) -> Result<String> 
     Ok(format!("CREATE PUBLICATION {}{target} WITH (publish = '{published}'{via_root}{generated})", quoted(name)))
 }
 
-/// Fails if the server would refuse updates once these tables, with their partitions, are published.
+/// Fails if publishing these tables and their partitions would make the server reject updates.
 fn check_updates(coverage: &Coverage, settings: &Settings, joining: &[&Listed]) -> Result<()> {
     let joining: HashSet<i64> = joining.iter().map(|table| table.oid).collect();
     let blocked = coverage.leaves().filter(|leaf| leaf.is_logged && coverage.publication.blocks_updates(leaf));
@@ -143,7 +143,7 @@ async fn alteration(session: &mut Session, settings: &Settings, coverage: &Cover
     }
     let added: Vec<&Listed> = wanted.into_iter().filter(|it| coverage.own_memberships(it).next().is_none()).collect();
     check_updates(coverage, settings, &added)?;
-    // Without any slot this is null: a connector that starts beside us may not have its slot yet.
+    // Null without any slot: a connector starting concurrently may not have its slot yet.
     let slots = "pg_replication_slots WHERE database = current_database() AND NOT temporary";
     let is_alone = session.query_one(&format!("SELECT bool_and(slot_name = {}) FROM {slots}", literal(settings.slot()))).await?.flag(0);
     let dropped = coverage.tables.iter().filter(|it| is_alone && !it.is_captured && coverage.members.contains_key(&it.oid)).collect();
@@ -154,7 +154,7 @@ async fn alteration(session: &mut Session, settings: &Settings, coverage: &Cover
 
 /// Returns the captured tables that may join a filtered publication while the task runs.
 pub(super) fn new_tables(coverage: &Coverage) -> Vec<&Listed> {
-    // The server would begin to refuse the updates of the application that fills such a table.
+    // The server would begin to reject the updates of the application that fills such a table.
     let unfit = coverage.tables.iter().filter(|table| table.lacks_identity || coverage.publication.blocks_updates(table));
     let unfit: HashSet<i64> = unfit.map(|table| table.root).collect();
     let is_new = |it: &&Listed| it.is_captured && it.is_logged && !unfit.contains(&it.root) && coverage.memberships(it).next().is_none();
@@ -164,7 +164,7 @@ pub(super) fn new_tables(coverage: &Coverage) -> Vec<&Listed> {
 pub(super) async fn add(session: &mut Session, settings: &Settings, tables: &[&Listed], events: &mut Events) -> Result<()> {
     for table in tables {
         let statement = format!("ALTER PUBLICATION {} ADD TABLE {}", quoted(settings.publication()), list(&[table]));
-        // The stream stands still meanwhile, so a table that is locked waits for the next call.
+        // The stream is blocked meanwhile, so a locked table is left for the next call.
         if let Some(error) = session.attempt(&format!("SET LOCAL lock_timeout = 100; {statement}"), |_| {}).await? {
             events.warn_once(&format!("{statement} has failed: {error}"));
         }

@@ -1,4 +1,4 @@
-//! Takes the fields out of a message of the server.
+//! Reads the fields of a PostgreSQL protocol message.
 
 use std::borrow::Cow;
 
@@ -39,13 +39,13 @@ impl<'a> Reader<'a> {
         self.array().map(u64::from_be_bytes)
     }
 
-    /// Reads a text that ends with a zero.
+    /// Reads a NUL-terminated string.
     pub(super) fn text(&mut self) -> Result<Cow<'a, str>> {
         let length = self.0.iter().position(|byte| *byte == 0).ok_or_else(malformed)?;
         Ok(String::from_utf8_lossy(&self.bytes(length + 1)?[..length]))
     }
 
-    /// Reads bytes that follow their number.
+    /// Reads length-prefixed bytes.
     pub(super) fn counted(&mut self) -> Result<&'a [u8]> {
         let count = self.u32()?;
         self.bytes(count as usize)
@@ -55,7 +55,6 @@ impl<'a> Reader<'a> {
         self.0
     }
 
-    /// Reads the values of a `DataRow`.
     pub(super) fn data_row(mut self) -> Result<Vec<Option<&'a [u8]>>> {
         let count = self.u16()?;
         let mut cells = Vec::with_capacity(count.into());
@@ -66,7 +65,6 @@ impl<'a> Reader<'a> {
         Ok(cells)
     }
 
-    /// Reads the names of the columns in a `RowDescription`.
     pub(super) fn row_description(mut self) -> Result<Vec<Cow<'a, str>>> {
         (0..self.u16()?).map(|_| self.text().and_then(|name| self.bytes(18).map(|_| name))).collect()
     }

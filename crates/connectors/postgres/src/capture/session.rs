@@ -18,13 +18,12 @@ use super::reader::Reader;
 use super::socket::Socket;
 use crate::connection::{Options, server_error};
 
-/// The room that a read gets.
+/// The buffer capacity for each socket read.
 pub(super) const READ_BYTES: usize = 256 << 10;
 
-/// These fix the text of values, and keep a user's own time limits from ending a snapshot. Without
-/// `row_security`, a policy fails a snapshot instead of hiding rows that the stream would show.
-/// PostgreSQL 18 tells only in a warning that it skips changes. A query of a large catalog would
-/// take longer to compile than to run.
+/// Session settings that fix the text format of values and disable the user's timeouts. With
+/// `row_security` off, a policy fails a snapshot instead of hiding rows. PostgreSQL 18 reports
+/// skipped changes only in a warning. JIT-compiling a catalog query takes longer than running it.
 const SETTINGS: [(&str, &str); 12] = [
     ("client_encoding", "UTF8"),
     ("client_min_messages", "warning"),
@@ -71,11 +70,11 @@ impl Row {
 
 pub(super) struct Session {
     stream: Box<dyn Stream>,
-    /// What `stream` reads and writes, through TLS or not.
+    /// The raw socket under `stream`, which may add TLS.
     socket: Socket,
     input: BytesMut,
     server: String,
-    /// How long the server may stay silent while an answer is due.
+    /// The read timeout while a response is expected.
     limit: Duration,
 }
 
@@ -147,12 +146,12 @@ impl Session {
         }
     }
 
-    /// Returns a message that has arrived whole, or the error that the server reports in it.
+    /// Returns a fully buffered message, or the server error that it carries.
     pub(super) fn buffered(&mut self) -> Result<Option<Frame>> {
         self.split_frame()?.map(Frame::checked).transpose()
     }
 
-    /// Returns the bodies of the `CopyData` messages that have arrived whole, and leaves them there.
+    /// Peeks at the bodies of the fully buffered `CopyData` messages.
     pub(super) fn upcoming(&self) -> impl Iterator<Item = &[u8]> {
         let mut reader = Reader::new(&self.input);
         std::iter::from_fn(move || {
@@ -180,7 +179,7 @@ impl Session {
         Ok(Some(Frame { tag, body }))
     }
 
-    /// Waits for more bytes without a time limit, and returns their number. It may be cancelled.
+    /// Waits for more bytes without a timeout, and returns their number. It may be cancelled.
     pub(super) async fn fill(&mut self) -> Result<usize> {
         self.input.reserve(READ_BYTES);
         match self.stream.read_buf(&mut self.input).await {
@@ -216,7 +215,7 @@ impl Session {
         self.send(|out| frontend::query(sql, out)).await
     }
 
-    /// Runs statements, and returns their rows. After an error the session is of no more use.
+    /// Runs statements and returns their rows. After an error the session is unusable.
     pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<Row>> {
         self.begin(sql).await?;
         let mut rows = Vec::new();
@@ -234,7 +233,7 @@ impl Session {
     }
 
     /// Runs statements outside a transaction block, and gives their rows to `take`. It returns the
-    /// error with which the server has refused one, after which the session is still of use.
+    /// error with which the server has rejected one, after which the session is still of use.
     pub(super) async fn attempt(&mut self, sql: &str, mut take: impl FnMut(&[Option<&[u8]>])) -> Result<Option<ConnectError>> {
         self.begin(sql).await?;
         let mut refusal = None;
@@ -253,7 +252,7 @@ impl Session {
         self.query(sql).await?.pop().ok_or_else(|| ConnectError::failed(format!("{} has returned no row for {sql}", self.server)))
     }
 
-    /// Says goodbye, so that the server's log has no complaint.
+    /// Disconnects cleanly, so that the server logs no error.
     pub(super) async fn close(mut self) {
         let terminate = |out: &mut BytesMut| {
             frontend::terminate(out);
@@ -281,8 +280,8 @@ pub(super) fn reported(body: &[u8]) -> Result<ConnectError> {
     Ok(server_error(field(b'C').unwrap_or_default(), field(b'M').unwrap_or_default(), field(b'D'), field(b'H')))
 }
 
-/// Returns a text as SQL reads it, given `standard_conforming_strings`. Unlike the library's form
-/// for backslashes, this one also suits the commands of replication.
+/// Quotes a SQL string literal, assuming `standard_conforming_strings`. Unlike the library's
+/// backslash escapes, this also works in replication commands.
 pub(super) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

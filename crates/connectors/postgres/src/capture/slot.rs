@@ -1,4 +1,4 @@
-//! The replication slot: whether it still has our changes, and how one is made.
+//! Creates the replication slot, and checks that it still has the needed changes.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Resul
     Ok(Some(Slot { confirmed: Lsn::parse(row.text(2))?, is_invalid: row.flag(4), user: Some(row.number(3)).filter(|pid| *pid != 0) }))
 }
 
-/// Looks the slot up once nobody uses it. The server needs a moment to notice that a task is gone.
+/// Waits until the slot is inactive. The server takes a moment to notice a stopped task.
 pub(super) async fn when_free(session: &mut Session, settings: &Settings) -> Result<Option<Slot>> {
     let patience = settings.config.millis("slot.retry.delay.ms").saturating_mul(settings.config.count("slot.max.retries") as u32);
     let start = Instant::now();
@@ -56,7 +56,7 @@ pub(super) async fn when_free(session: &mut Session, settings: &Settings) -> Res
     }
 }
 
-/// Returns why the changes from `wanted` on cannot be had, if that is so.
+/// Returns why the changes from `wanted` on are unavailable, if they are.
 pub(super) fn gap(slot: Option<&Slot>, settings: &Settings, wanted: Lsn) -> Option<String> {
     let name = settings.slot();
     match slot {
@@ -79,8 +79,8 @@ pub(super) async fn remove(session: &mut Session, settings: &Settings) -> Result
     session.query(&format!("DROP_REPLICATION_SLOT {}", quoted(settings.slot()))).await.map(drop)
 }
 
-/// Makes the connector's slot, or else one that ends with the session, and returns where it begins.
-/// The session is then in a transaction that sees exactly what was committed before that place.
+/// Creates the connector's slot or a temporary one, and returns its start LSN. The session is left
+/// in a transaction that sees exactly what was committed before that LSN.
 pub(super) async fn create(session: &mut Session, settings: &Settings, is_temporary: bool) -> Result<Lsn> {
     let command = match (is_temporary, settings.config.boolean("slot.failover")) {
         (true, _) => format!("ottla_snapshot_{} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT", now_nanos()),

@@ -1,7 +1,7 @@
-//! Reads the rows that exist, in one transaction, as fast as the worker takes them.
+//! The initial snapshot: reads all rows in one transaction, at the worker's pace.
 //!
-//! Only the last batch has an offset. So a snapshot that is cut short starts again, and with
-//! exactly-once nobody sees a part of it.
+//! Only the last batch has an offset, so an interrupted snapshot starts over. With exactly-once,
+//! consumers never see a partial one.
 //!
 //! Source: `RelationalSnapshotChangeEventSource`, `PostgresSnapshotChangeEventSource`.
 
@@ -27,7 +27,7 @@ use super::session::{Session, literal};
 use super::tables::{Captured, Provenance};
 use crate::connection::quoted;
 
-/// Reads all tables in the session's open transaction, which sees what was committed before `lsn`.
+/// Reads all tables in the session's open transaction, which is consistent with `lsn`.
 pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, changes: &mut Changes, outlet: &Outlet) -> Result<()> {
     let (listed, mut tables) = (catalog::tables(&mut session, settings).await?, Vec::new());
     let captured: Vec<_> = listed.iter().filter(|table| table.is_captured).map(|table| &table.id).collect();
@@ -61,10 +61,9 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
     outlet.send(reading.records, Some(reading.changes.position)).await
 }
 
-/// Returns the tables whose rows the snapshot reads under other names, which also get their changes.
+/// Returns the tables whose rows and changes are captured under other names.
 ///
-/// Differs: Debezium reads both a partitioned table and its partitions, and one of their topics then
-/// stands still.
+/// Differs: Debezium reads both a partitioned table and its partitions, leaving a stale topic.
 async fn repeated_tables(session: &mut Session, settings: &Settings, events: &mut Events) -> Result<HashSet<i64>> {
     let streams = settings.config.string("snapshot.mode") != "initial_only";
     let Some(coverage) = Coverage::read(session, settings).await?.filter(|_| streams) else { return Ok(HashSet::new()) };
@@ -112,7 +111,7 @@ impl Reading<'_> {
         attributes.retain(|attribute| narrowing.keeps(attribute));
         let types = catalog::types(&mut self.session, &attributes).await?;
         let mut captured = Arc::new(Captured::new(listed.id.clone(), attributes, types, &self.changes.forms, &mut self.changes.events)?);
-        // The user may have no right to the columns that are left out.
+        // The user may lack the privilege to read the excluded columns.
         let needed: Vec<usize> = (0..captured.attributes.len()).filter(|&index| captured.table.needs(index)).collect();
         let columns: Vec<String> = needed.iter().map(|&index| quoted(&captured.attributes[index].name)).collect();
         let filter = narrowing.filter.as_deref().unwrap_or("true");

@@ -1,4 +1,4 @@
-//! A socket that can leave the runtime's poller for a while.
+//! A socket that can be temporarily deregistered from the runtime's poller.
 //!
 //! The server sends each change in a packet of its own. Each packet wakes a thread of the runtime,
 //! even while no task waits for it, and that would cost about a tenth of a capture's CPU.
@@ -26,7 +26,7 @@ impl Socket {
         Socket(Arc::new(Mutex::new(Some(State::Watched(stream)))))
     }
 
-    /// Leaves the poller until the next read or write. None may be waiting, or it would never wake.
+    /// Deregisters until the next read or write. None may be pending, or it would never wake.
     pub(super) fn unwatch(&self) -> io::Result<()> {
         let mut state = self.state();
         *state = match state.take() {

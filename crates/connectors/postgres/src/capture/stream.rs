@@ -32,11 +32,11 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     All,
-    /// What was committed before a snapshot's place.
+    /// The changes committed before a snapshot's LSN.
     Before(Lsn),
-    /// Of that only what the snapshot does not replace, and no offsets. A snapshot that was cut
-    /// short may have sent rows that are gone now, and the next one would not say so. Nor has it
-    /// logical messages, or all rows of a table that it leaves out or reads with a query.
+    /// Like `Before`, but only what the snapshot does not replace, and without offsets: removals of
+    /// rows that an interrupted snapshot may have sent, logical messages, and changes of tables
+    /// that the snapshot skips or reads with a custom query.
     RemovalsBefore(Lsn),
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn follow(part: Part, settings: &Settings, changes: &mut Change
     if let Some(catalog) = catalog {
         catalog.close().await;
     }
-    // The changes before an error go out, so that the task stops exactly at its cause.
+    // Emit the changes before an error, so that the task stops exactly at its cause.
     let position = keep_wanted(part, settings, &mut records).then_some(changes.position);
     if !records.is_empty() {
         outlet.doubts = changes.doubts.settle(changes.position.commit);
@@ -79,7 +79,7 @@ pub(super) async fn follow(part: Part, settings: &Settings, changes: &mut Change
     }
 }
 
-/// The first code is that of an error before PostgreSQL 18, and the second that of its warning.
+/// Matches the error code before PostgreSQL 18, and the warning code since.
 fn lacks_publication(report: &ConnectError, settings: &Settings) -> bool {
     (has_code(report, "42704") || has_code(report, "55000")) && report.to_string().contains(&*inert::line(settings.publication()))
 }
@@ -122,9 +122,9 @@ struct Stream<'a> {
     link: Link,
     /// An ordinary session. It is dropped after an error.
     catalog: Option<Session>,
-    /// The values that were read ahead, by table.
+    /// The prefetched TOAST values, by table.
     answers: HashMap<u32, Answers>,
-    /// How many looks at the catalog have failed in a row.
+    /// The number of consecutive failed catalog checks.
     failed_looks: u32,
     records: Vec<Record>,
 }
@@ -219,7 +219,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Returns the bytes that the change has gained from its table.
+    /// Handles a row change. Returns the size of the values read from its table.
     async fn row(&mut self, lsn: Lsn, relation: u32, change: RowChange<'_>) -> Result<usize> {
         self.changes.events.place = Place::Lsn(lsn.0);
         let captured = self.changes.tables.get(&relation).and_then(Option::as_ref);
@@ -267,7 +267,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Returns the columns of now, those of the change's time, and their types.
+    /// Returns the current columns, the columns at the time of the change, and their types.
     async fn look_up(&mut self, relation: &Relation) -> Result<(Vec<Attribute>, Vec<Attribute>, Types)> {
         let mut session = self.take_catalog().await?;
         let mut now = catalog::attributes(&mut session, relation.oid.into()).await?;
@@ -278,7 +278,7 @@ impl Stream<'_> {
             wait_until_visible(&mut session, xid).await?;
             now = catalog::attributes(&mut session, relation.oid.into()).await?;
         }
-        // A migration may have put another table in its place, whose key the topic goes on to have.
+        // A migration may have replaced the table, and the topic then uses the new one's key.
         if now.is_empty() {
             self.changes.events.note(&drift::dropped(&relation.id, &self.changes.events));
             now = catalog::attributes_by_name(&mut session, &relation.id).await?;
@@ -331,7 +331,7 @@ impl Stream<'_> {
         }
     }
 
-    /// No change depends on the survey, so its failure is only reported. Each try gets more time.
+    /// Checks the catalog. A failure is only reported, and each retry gets a longer timeout.
     async fn look(&mut self) -> Result<()> {
         let (began, limit) = (Instant::now(), QUERY_LIMIT * (1 << self.failed_looks.min(6)));
         let (settings, idle) = (self.settings, self.catalog.take());

@@ -1,5 +1,5 @@
-//! Looks at the catalog when a task starts and while it streams, and enters in the ledger what the
-//! stream does not tell: the `conditions` of now, and the `drift` since the last look.
+//! Checks the catalog at startup and periodically, and records in the ledger what the stream does
+//! not show: current `conditions`, and `drift` since the last check.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::pgoutput::Relation;
 use super::session::{Session, literal};
 use super::{conditions, publication};
 
-/// The stream stands still during a look, so the next one waits this many times as long.
+/// A check blocks the stream, so the next one waits this multiple of its duration.
 const REST: u32 = 10;
 /// An offset must fit into a record.
 const MAX_OFFSET_BYTES: usize = 512 << 10;
@@ -29,14 +29,14 @@ pub(super) struct Survey {
     evidence: Evidence,
     /// The tables that have a new name in the baseline, which the stream has not used yet.
     ahead: HashSet<i64>,
-    /// The oldest transaction that the last look may have missed.
+    /// The oldest transaction that the last check may have missed.
     horizon: Option<i64>,
     earliest: Instant,
     due: Instant,
 }
 
 impl Survey {
-    /// Without a baseline, the first look makes one.
+    /// Without a baseline, the first check creates one.
     pub(super) fn new(baseline: Option<Baseline>) -> Survey {
         let (now, is_stored) = (Instant::now(), baseline.is_some());
         Survey { is_stored, baseline, evidence: Evidence::default(), ahead: HashSet::new(), horizon: None, earliest: now, due: now }
@@ -46,21 +46,21 @@ impl Survey {
         Instant::now() >= self.due
     }
 
-    /// Plans the next look, after one that has begun at `began`.
+    /// Schedules the next check, after one that started at `began`.
     pub(super) fn rest(&mut self, began: Instant, interval: Duration) {
         self.earliest = Instant::now() + began.elapsed() * REST;
         let interval = if self.evidence.suspects.is_empty() { interval } else { interval.min(Duration::from_secs(1)) };
         self.due = self.earliest.max(began + interval);
     }
 
-    /// Notes how the stream describes a table. It does so after each migration, so a look follows.
+    /// Records a Relation message. One follows each migration, so it triggers a check.
     pub(super) fn described(&mut self, relation: &Relation) {
         let oid = i64::from(relation.oid);
         let known = self.baseline.as_ref().and_then(|baseline| baseline.tables.get(&oid)).filter(|known| known.carrier == oid);
         if known.is_some_and(|known| known.name == relation.id) {
             self.ahead.remove(&oid);
         } else if known.is_some() && !self.ahead.contains(&oid) {
-            // The table may have its name back by the next look.
+            // The table may have its old name again by the next check.
             self.evidence.other_names.insert(oid);
         }
         self.evidence.columns.entry(oid).or_default().extend(relation.columns.iter().map(|column| digest(&column.name)));
@@ -71,7 +71,7 @@ impl Survey {
         self.evidence.truncated.extend(relations.iter().map(|&oid| i64::from(oid)));
     }
 
-    /// Takes the state of now as the baseline, if there is none.
+    /// Uses the current state as the baseline, if there is none.
     pub(super) async fn begin(&mut self, session: &mut Session, settings: &Settings) -> Result<()> {
         if self.baseline.is_none()
             && let Some(coverage) = Coverage::read(session, settings).await?
@@ -81,8 +81,7 @@ impl Survey {
         Ok(())
     }
 
-    /// Looks once, in an ordinary session. If it fails or is cancelled, the next look finds the same.
-    /// With `is_read_next`, a snapshot follows.
+    /// Runs one check, which is safe to cancel and retry. `is_read_next` means a snapshot follows.
     pub(super) async fn look(
         &mut self,
         session: &mut Session,
@@ -112,7 +111,7 @@ impl Survey {
         conditions::check(&coverage, settings, events);
         let (evidence, reached, mut drift) = (&self.evidence, position.commit, Drift::default());
         if let Some(before) = &self.baseline {
-            // Storing the horizon would change the offset at each look, so a new task takes the slot's.
+            // A new task uses the slot's horizon. Storing ours would churn the offset.
             let horizon = &match self.horizon {
                 Some(xid) => format!("'{xid}'::xid"),
                 None => format!("(SELECT catalog_xmin FROM pg_replication_slots WHERE slot_name = {})", literal(settings.slot())),

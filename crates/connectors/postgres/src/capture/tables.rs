@@ -1,4 +1,4 @@
-//! A captured table at one time, and the way from its rows' text to their values.
+//! One version of a captured table, and the conversion of its rows from text to values.
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
@@ -26,7 +26,7 @@ pub(super) fn flavor(forms: &Forms) -> Flavor {
     }
 }
 
-/// What an event's `source` says besides its table and its own place.
+/// The fields of an event's `source`, other than its table and LSN.
 #[derive(Default)]
 pub(super) struct Provenance {
     pub(super) database: String,
@@ -120,7 +120,7 @@ pub(super) fn has_default(attribute: &Attribute, types: &Types, forms: &Forms, t
 /// How the values of one column are converted.
 struct Conversion {
     kind: Kind,
-    /// What stands for the column in a row that lacks it.
+    /// The value to use when a row lacks the column.
     absent: Value,
     may_lose: bool,
     has_placeholder: bool,
@@ -164,7 +164,7 @@ impl Captured {
         let mut reselects = vec![Reselect::default(); columns.len()];
         for index in (0..columns.len()).filter(|&index| table.needs(index) && !table.hides(index)) {
             reselects[index] = forms.reselect(&table.id, &columns[index].name)?;
-            // A null in the place of the placeholder would pass for the value.
+            // A null instead of the placeholder would be mistaken for the real value.
             reselects[index].if_unavailable |= !conversions[index].has_placeholder;
         }
         let reselects_nulls = reselects.iter().any(|reselect| reselect.if_null);
@@ -177,7 +177,7 @@ impl Captured {
         for Attribute { name, key_place, .. } in
             now.iter().filter(|it| it.is_generated && self.attributes.iter().all(|own| own.name != it.name))
         {
-            // With a part of the key missing, compaction would take different rows for one.
+            // With part of the key missing, compaction would treat different rows as one.
             if key_place.is_some() && !self.table.has_chosen_key {
                 let problem = format!("the key of {id} has the generated column {name}, which the server does not send");
                 return Err(ConnectError::config(inert::line(&format!("{problem}: name other columns in message.key.columns"))));
@@ -191,8 +191,8 @@ impl Captured {
         Ok(())
     }
 
-    /// Returns the table with those columns optional in which a row has null, unless they all are.
-    /// They were optional when the row was written.
+    /// If `row` has nulls in required columns, returns a version in which they are optional, as
+    /// they were when the row was written.
     pub(super) fn relaxed_for(&self, row: &Tuple<'_>, forms: &Forms, events: &mut Events) -> Result<Option<Captured>> {
         if row.cells.len() != self.attributes.len() {
             return Err(malformed());
@@ -204,7 +204,7 @@ impl Captured {
         }
         let mut attributes = self.attributes.clone();
         for index in misfits {
-            // A converter would put the default in the place of the null.
+            // A converter would put the default instead of the null.
             (attributes[index].is_required, attributes[index].default) = (false, String::new());
         }
         Captured::new(self.table.id.clone(), attributes, self.types.clone(), forms, events).map(Some)
@@ -215,7 +215,7 @@ impl Captured {
         self.conversions[index].kind == Kind::Text(None)
     }
 
-    /// Returns what stands for an unchanged large value whose row has left the table.
+    /// Returns the substitute for an unchanged TOAST value whose row no longer exists.
     pub(super) fn gone(&self, index: usize, events: &Events) -> Cell<'static> {
         let (cell, stand_in) = if self.conversions[index].has_placeholder { (Cell::Gone, "the placeholder") } else { (Cell::Null, "null") };
         let problem =

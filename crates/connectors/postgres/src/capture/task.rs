@@ -1,5 +1,5 @@
-//! The connector's one task. The capture runs beside the worker's calls, because the server must
-//! hear from it also while the worker does not poll.
+//! The PostgreSQL CDC task. Capture runs in the background, because the server needs status updates
+//! even while the worker does not poll.
 
 use std::time::Duration;
 
@@ -113,7 +113,7 @@ impl SourceTask for CaptureTask {
     }
 
     async fn commit(&mut self, stored: &Offsets) -> Result<()> {
-        // An offset before a gap may lie beyond the server's log, so the slot must not hear of it.
+        // An offset before a gap may lie beyond the server's WAL, so it is never confirmed.
         let offset = stored.get(&self.partition).filter(|offset| !offset.contains_key(LOST));
         let position = offset.map(Position::from_offset).transpose()?.flatten();
         if let (Some(position), Some(sender)) = (position, &self.stored) {

@@ -1,4 +1,4 @@
-//! Reads the text that PostgreSQL prints for values, under the settings of our sessions.
+//! Parses PostgreSQL's text output for values, given our session settings.
 
 use ottla_connect_api::BigDecimal;
 use ottla_connector_capture::types::{DAY_MICROS, epoch_days};
@@ -29,8 +29,7 @@ fn clock(text: &str) -> Option<i64> {
     Some(micros)
 }
 
-/// Returns the microseconds since midnight in UTC, of a time with or without an offset. With one,
-/// they may lie in another day.
+/// Parses a time as microseconds since midnight UTC. An offset may move it to another day.
 pub(super) fn time(text: &str) -> Option<i64> {
     let Some(at) = text.bytes().position(|byte| byte == b'+' || byte == b'-') else { return clock(text) };
     let offset = clock(&text[at + 1..])?;
@@ -80,8 +79,7 @@ pub(super) fn bits(text: &str) -> Vec<u8> {
     text.trim_start_matches('0').as_bytes().rchunks(8).map(byte).collect()
 }
 
-/// Takes an item from the front: one in quotes with backslashes, or a bare one up to `end`. A bare
-/// `NULL` is `None`.
+/// Consumes a quoted item, or an unquoted one up to `end`. An unquoted `NULL` is `None`.
 fn item(rest: &mut &str, end: char) -> Option<Option<String>> {
     let Some(quoted) = rest.strip_prefix('"') else {
         let (bare, after) = rest.split_at(rest.find(end).unwrap_or(rest.len()));

@@ -1,12 +1,12 @@
-//! Reads from a table the large values that an update has left as they were, which the log lacks.
-//! A placeholder or a null in their place would overwrite them in a sink.
+//! Looks up unchanged TOAST values, which the WAL omits from updates, in their table. A placeholder
+//! or null would overwrite them in a sink.
 //!
-//! The table has the value of now. If that is younger than the update, the change that has made it
-//! is still to come, so a sink ends with the same row, and `doubts` tells the ledger. It must never
-//! be older, so an answer counts only if its query has seen the update's transaction.
+//! A lookup returns the current value. If it is newer than the update, its change follows in the
+//! stream, so a sink converges, and `doubts` records it in the ledger. It must never be older, so a
+//! result counts only if its query saw the update's transaction.
 //!
-//! One round trip also serves the next changes of the same table that have arrived. It never reads
-//! two tables, whose locks could make a deadlock with a migration.
+//! One round trip also prefetches for buffered changes of the same table. It never reads two
+//! tables, which could deadlock with a migration.
 
 use std::collections::VecDeque;
 use std::fmt::Write;
@@ -25,12 +25,12 @@ use super::session::{Session, literal};
 use super::tables::Captured;
 use crate::connection::{has_code, quoted};
 
-/// The stream may not be answered meanwhile, so this stays well below the usual `wal_sender_timeout`.
+/// Keepalives may go unanswered meanwhile, so this is well below `wal_sender_timeout`.
 const VISIBILITY_LIMIT: Duration = Duration::from_secs(10);
-/// The most changes that one round trip serves, and about the most bytes that it keeps for them.
+/// The maximum lookups per round trip, and the approximate byte limit of their results.
 const MAX_LOOKUPS: usize = 256;
 const MAX_BYTES: usize = 512 << 10;
-/// After a denied query the next one waits so long, or each update would be a line in the server's log.
+/// The backoff after a permission error, so that not every update is logged by the server.
 const DENIAL: Duration = Duration::from_secs(1);
 
 /// The query for the values that one change lacks.
@@ -47,18 +47,18 @@ pub(super) struct Lookup {
     values: String,
     /// What follows `WHERE`.
     condition: String,
-    /// Whether the row's key has the same text. Equal keys can differ in it, as 1.5 and 1.50 do.
+    /// SQL that compares the key as text, since equal keys such as 1.5 and 1.50 can differ.
     has_same_text: String,
 }
 
-/// What has written the row that a query has found.
+/// Which change wrote the row version that a lookup found.
 #[derive(Clone, Copy)]
 pub(super) enum Writer {
     /// The change itself.
     Change,
     /// That change, or a later one of its transaction.
     Transaction,
-    /// Any transaction that was committed before this place.
+    /// Any transaction committed before this LSN.
     Before(Lsn),
     /// Another table has taken the name, or a later change has given the row an equal key.
     Other,
@@ -125,8 +125,7 @@ impl Lookup {
         Some(Lookup { xid, columns, nulls, key: (key, digest), table, values, condition, has_same_text })
     }
 
-    /// Enters the values of an answer that are not the change's own, and has the stream watch those
-    /// that may not be.
+    /// Records result values known to be from another change, and tracks those that may be.
     pub(super) fn doubt(&self, answer: &Answer, oid: u32, captured: &Captured, doubts: &mut Doubts, events: &Events) {
         let Answer::Row(values, writer) = answer else { return };
         let name = |&index: &usize| captured.attributes[index].name.clone();
@@ -145,7 +144,7 @@ impl Lookup {
         }
     }
 
-    /// Puts the answer into its change, and returns the number of bytes that it has added.
+    /// Fills a change with the lookup's result, and returns the number of bytes added.
     pub(super) fn fill<'a>(
         &self,
         answer: &'a Answer,
@@ -181,11 +180,11 @@ impl Lookup {
     }
 }
 
-/// The answers for the next changes of one table.
+/// The prefetched lookup results for one table's upcoming changes.
 #[derive(Default)]
 pub(super) struct Answers {
     ready: VecDeque<(Lookup, Answer)>,
-    /// How many later changes the next round trip serves. It follows the size of the values.
+    /// How many later changes the next round trip prefetches. Adapts to the value sizes.
     reach: usize,
     access: Option<Access>,
     denied: Option<(Instant, Answer)>,
@@ -195,7 +194,7 @@ pub(super) struct Answers {
 #[derive(Clone, Copy)]
 struct Access {
     is_partitioned: bool,
-    /// A right to single columns does not cover those of the system.
+    /// Whether system columns are readable, which column-level privileges do not cover.
     sees_versions: bool,
 }
 
@@ -237,8 +236,7 @@ impl Answers {
         lookups
     }
 
-    /// Returns the answer to the first lookup, and keeps those to as many others as it may. It waits
-    /// for the table's lock for `lock_ms`.
+    /// Returns the first lookup's result, and caches the others'. `lock_ms` is the lock timeout.
     pub(super) async fn fetch(&mut self, session: &mut Session, oid: u32, mut lookups: &[Lookup], lock_ms: i64) -> Result<Answer> {
         loop {
             let access = match self.access {
@@ -254,7 +252,7 @@ impl Answers {
                     lookups = &lookups[..1];
                     continue;
                 }
-                // The table or the column may be gone, and then no later try would find it.
+                // The table or the column may be gone, and then no later attempt would find it.
                 Some(error) => {
                     let answer = Answer::Unreadable(error.to_string());
                     self.access = None;
@@ -296,9 +294,9 @@ fn statements(lookups: &[Lookup], oid: u32, access: Access) -> String {
     sql
 }
 
-/// What the rows of [`statements`] say.
+/// The parsed results of [`statements`].
 struct Round {
-    /// It ends where the values have grown too large. The later lookups run again.
+    /// Truncated once the values grow too large. The remaining lookups run again.
     answers: Vec<Answer>,
     unseen: Vec<u32>,
     bytes: usize,
@@ -341,7 +339,7 @@ impl Round {
         };
     }
 
-    /// Takes the end of the log, or nothing if the rows are those of another table.
+    /// Completes the round with the WAL's end, or `None` if the rows are another table's.
     fn close(&mut self, end: Option<Lsn>) {
         for answer in &mut self.answers {
             match (answer, end) {
@@ -353,7 +351,7 @@ impl Round {
     }
 }
 
-/// Returns the query for those of some transactions that it does not see.
+/// Returns a query that selects those of `xids` that are not yet visible.
 fn unseen(xids: &[u32]) -> String {
     // The stream has only the low 32 bits of an id. The snapshot's end supplies the others.
     format!(

@@ -1,4 +1,4 @@
-//! Turns the text of a value into what an event has, and finds placeholders.
+//! Converts PostgreSQL's text values to event values, and builds placeholders.
 //!
 //! Source: `PostgresValueConverter`, `UnchangedToastedPlaceholder`.
 
@@ -17,11 +17,10 @@ use super::text::{self, Interval};
 
 const UNREADABLE: &str = "is out of the range of its field";
 
-/// The numbers by which the JDBC driver, and so Debezium, means `infinity` and `-infinity`.
+/// The sentinels that pgjdbc, and so Debezium, uses for `infinity` and `-infinity`.
 const INFINITE_TIMESTAMPS: [i64; 2] = [9_223_372_036_825_200_000, -9_223_372_036_832_400_000];
 const INFINITE_DAYS: [i32; 2] = [-2_147_472_692, -2_147_472_691];
 
-/// `schema` is that of the field.
 pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &str) -> Converted {
     let Modes { decimal, time, binary } = forms.modes;
     let infinity = || ["infinity", "-infinity"].iter().position(|word| *word == text);
@@ -93,8 +92,7 @@ pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &str
     })
 }
 
-/// Returns a key's text as events have it. Only there does a `numeric` without a scale lose the last
-/// zeros of its fraction, because 1.5 and 1.50 are one key.
+/// Normalizes a key: an unscaled `numeric` loses trailing zeros, as 1.5 and 1.50 are one key.
 ///
 /// Differs: Debezium drops them in every column.
 pub(super) fn key_text<'a>(kind: &Kind, forms: &Forms, text: &'a str) -> Cow<'a, str> {
@@ -146,7 +144,7 @@ fn srid(wkb: &[u8]) -> Option<i32> {
     number(5).filter(|_| number(1).is_some_and(|kind| kind & 0x2000_0000 != 0))
 }
 
-/// Writes the numbers in a figure as Java does.
+/// Formats the numbers in a geometric value as Java does.
 fn figure(text: &str) -> String {
     const MARKS: [char; 9] = ['(', ')', '[', ']', '{', '}', '<', '>', ','];
     let piece = |piece: &str| {
@@ -156,7 +154,7 @@ fn figure(text: &str) -> String {
     text.split_inclusive(MARKS).map(piece).collect()
 }
 
-/// Converts a text that the server has not printed for the column, so its scale may be another.
+/// Converts a literal whose scale may differ from the column's.
 pub(super) fn constant(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &str) -> Option<Value> {
     let (scale, number) = match (kind, types::decimal(text)) {
         (Kind::Numeric(Some((_, scale))), number) => ((*scale).into(), number.ok()?),
@@ -166,8 +164,7 @@ pub(super) fn constant(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &st
     convert(kind, schema, forms, &number.with_scale_round(scale, RoundingMode::HalfUp).to_plain_string()).ok()
 }
 
-/// Returns what a required field has for a column that a deleted row lacks. Null leaves the choice
-/// to the schema.
+/// Returns a required field's value when a deleted row lacks it. Null defers to the schema.
 pub(super) fn absent(kind: &Kind, schema: &SchemaRef, forms: &Forms) -> Value {
     let zero = match kind {
         _ if schema.optional || schema.default.is_some() => None,
@@ -180,7 +177,7 @@ pub(super) fn absent(kind: &Kind, schema: &SchemaRef, forms: &Forms) -> Value {
     zero.and_then(|zero| constant(kind, schema, forms, zero)).unwrap_or_default()
 }
 
-/// Returns what stands for a large value that an update has not changed.
+/// Returns the placeholder for an unchanged TOAST value.
 pub(super) fn unavailable(kind: &Kind, schema: &SchemaRef, forms: &Forms) -> Converted {
     let (bytes, text) = (forms.placeholder.bytes(), || forms.placeholder.text().to_owned());
     let numbers = |make: fn(i8) -> Value| Value::Array(bytes.iter().map(|byte| make(*byte as i8)).collect());

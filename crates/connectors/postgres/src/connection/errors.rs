@@ -1,4 +1,4 @@
-//! Gives PostgreSQL's errors their kinds, by SQLSTATE.
+//! Classifies PostgreSQL's errors by SQLSTATE.
 //!
 //! No error has the kind `Data` here, because only the caller knows whether one record caused it.
 

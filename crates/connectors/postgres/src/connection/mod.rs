@@ -1,4 +1,4 @@
-//! Reaches a PostgreSQL server: its address, TLS, the login, and what its errors mean.
+//! PostgreSQL connections: address, TLS, authentication and error classification.
 
 mod errors;
 mod tls;
@@ -50,14 +50,13 @@ impl Options {
         }
     }
 
-    /// Returns the words with which messages name the server.
+    /// Describes the server for messages.
     pub(crate) fn server(&self) -> String {
         let (open, close) = if self.host.contains(':') { ("[", "]") } else { ("", "") };
         format!("PostgreSQL at {open}{}{close}:{}", self.host, self.port)
     }
 
-    /// Logs in. Dropping the client closes its connection, even in the middle of a query, so the
-    /// caller can put its own time limit on each.
+    /// Connects. Dropping the client closes the connection even mid-query, which enables timeouts.
     pub(crate) async fn connect(&self) -> Result<Connection> {
         let mut config = tokio_postgres::Config::new();
         config.user(&self.user).dbname(&self.database).application_name(&self.application_name);
@@ -87,12 +86,12 @@ impl Options {
         Ok(socket)
     }
 
-    /// Returns a stream on which the startup message comes next. TLS is done, if there is any.
+    /// Negotiates TLS, if any, and returns the stream for the startup message.
     pub(crate) async fn secure(&self, socket: impl Stream + 'static) -> Result<Box<dyn Stream>> {
         self.tls.negotiate(socket, &self.host).await
     }
 
-    /// Runs a login within the time limit, and names the server in its errors.
+    /// Runs a login within the timeout, and names the server in its errors.
     pub(crate) async fn within_limit<T>(&self, login: impl Future<Output = Result<T>>) -> Result<T> {
         let late = |_| Err(ConnectError::retriable(format!("it has not answered within {:?}", self.connect_timeout)));
         let result = tokio::time::timeout(self.connect_timeout, login).await.unwrap_or_else(late);
@@ -112,7 +111,7 @@ impl Drop for Connection {
     }
 }
 
-/// Returns a name as SQL reads it, whatever characters it has.
+/// Quotes a SQL identifier.
 pub(crate) fn quoted(name: &str) -> String {
     postgres_protocol::escape::escape_identifier(name)
 }

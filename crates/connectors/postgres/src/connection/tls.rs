@@ -134,8 +134,8 @@ fn in_postgres_words(message: &str) -> String {
     WORDS.iter().fold(message.to_owned(), |message, (kafka, postgres)| message.replace(kafka, postgres))
 }
 
-/// Encrypts without knowing for whom, which is what `prefer` and `require` mean. A signature by a
-/// key that nobody vouches for proves nothing, so it is not checked either.
+/// Accepts any server certificate, as `prefer` and `require` do. Signatures by an untrusted key
+/// prove nothing, so they are not checked either.
 #[derive(Debug)]
 struct AnyServer(Vec<SignatureScheme>);
 

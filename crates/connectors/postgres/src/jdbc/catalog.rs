@@ -28,8 +28,7 @@ pub(super) fn entry(row: &SimpleQueryRow) -> TableEntry {
     TableEntry { id, kind: kind(field(row, 2)), catalog: field(row, 3).to_owned(), is_elsewhere: false }
 }
 
-/// Returns the query whose rows [`table`] reads. A domain counts as the type on which it rests, and
-/// an array is described by its elements.
+/// Returns the query for [`table`]. Domains resolve to base types, arrays to element types.
 pub(super) fn columns_sql(id: &TableId) -> String {
     const HAS_INNER: &str = "(t.typtype = 'd' OR t.typinput = 'pg_catalog.array_in'::regproc)";
     format!(
@@ -72,7 +71,7 @@ pub(super) fn table(rows: &[SimpleQueryRow]) -> Option<Table> {
 fn declared_type(row: &SimpleQueryRow) -> SqlType {
     let modifier = field(row, 3).parse().unwrap_or(-1);
     let Some(ty) = field(row, 2).parse().ok().and_then(Type::from_oid) else {
-        // An extension's types have other numbers in each database.
+        // An extension's types have different OIDs in each database.
         return match field(row, 4) {
             "citext" => SqlType::Text(None),
             "hstore" => SqlType::Hstore,
@@ -95,8 +94,7 @@ fn declared_type(row: &SimpleQueryRow) -> SqlType {
     }
 }
 
-/// An interval's modifier has a bit for each of its fields in the upper half, and the digits of a
-/// second in the lower.
+/// An interval's modifier has a field mask in the upper half, and the precision in the lower.
 fn smallest_unit(modifier: i32) -> Unit {
     let second = Unit::Second(u8::try_from(modifier & 0xffff).unwrap_or(6));
     let units = [(12, second), (11, Unit::Minute), (10, Unit::Hour), (3, Unit::Day), (1, Unit::Month)];

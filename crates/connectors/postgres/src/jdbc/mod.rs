@@ -1,5 +1,4 @@
-//! PostgreSQL's driver for the JDBC source and sink. Values travel as text, so the server reads
-//! each as the type of its column.
+//! The PostgreSQL driver for the JDBC connectors. Values are sent as text for the server to parse.
 
 mod catalog;
 mod url;
@@ -73,7 +72,7 @@ impl Session for PostgresSession {
     }
 
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>> {
-        // The first poll sends a statement, so all are on their way before one is awaited.
+        // The first poll sends a statement, so all are pipelined before one is awaited.
         let mut sent = Vec::new();
         for statement in statements {
             let mut answer = Box::pin(run(&self.connection.client, statement));
@@ -169,7 +168,7 @@ fn failure(error: tokio_postgres::Error) -> ConnectError {
     let is_data = match refusal.code().code() {
         // A check without a name is a missing partition, which all the next rows lack too.
         "23514" => refusal.constraint().is_some(),
-        // Two keys that differ as text are equal, and each succeeds in a statement of its own.
+        // Two keys differ as text but are equal. Each succeeds in a separate statement.
         "21000" => true,
         "54000" => refusal.message().contains("index row"),
         code => code.starts_with("22") || code.starts_with("23"),

@@ -7,7 +7,7 @@ use ottla_security::secret::Secret;
 
 use crate::connection::{Options, SslMode};
 
-/// What only tunes Java's driver. Strings go into columns of any type, as `stringtype` asks.
+/// Parameters that only tune Java's driver. Strings suit any column, as with `stringtype`.
 const TUNING: &[&str] = &[
     "assumeMinServerVersion",
     "binaryTransfer",

@@ -16,7 +16,7 @@ pub(super) const ORIGINALS: &[Original] = &[
     ("io.confluent.connect.json.", &[REGISTRY]),
 ];
 
-/// Their source is not public, so they may have keys that are not listed.
+/// Closed-source plugins, whose key lists here may be incomplete.
 pub(super) const COMMERCIAL: &[Original] = &[
     ("io.confluent.connect.http.", &[REPORTS]),
     ("io.confluent.connect.aws.lambda.", &[REPORTS]),

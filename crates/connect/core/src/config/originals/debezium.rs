@@ -21,7 +21,7 @@ pub(super) const ORIGINALS: &[Original] = &[
     ("io.debezium.converters.BinaryDataConverter", &[]),
 ];
 
-/// Not all keys of these are listed, so an unknown one is refused.
+/// Plugins whose key lists are incomplete, so an unknown key is rejected.
 pub(super) const PARTLY_KNOWN: &[Original] = &[
     ("io.debezium.connector.mongodb.MongoDbConnector", &[MONGODB]),
     ("io.debezium.connector.mongodb.transforms.ExtractNewDocumentState", &[&[SANITIZED_NAMES]]),
@@ -30,7 +30,7 @@ pub(super) const PARTLY_KNOWN: &[Original] = &[
 const OF_POSTGRES: &str = "io.debezium.connector.postgresql.";
 const EXTRACT: &str = "io.debezium.transforms.ExtractNewRecordState";
 
-/// The classes that a plugin answers to although Debezium has removed them, without their packages.
+/// Simple names of classes that Debezium has removed but that are still accepted as aliases.
 pub(in crate::config) const OLD_CLASSES: [&str; 2] = ["UnwrapFromEnvelope", "ByteBufferConverter"];
 
 const SANITIZED_NAMES: Rule = converted("sanitize.field.names", "field.name.adjustment.mode", &[("true", "avro"), ("false", "none")]);
@@ -134,7 +134,7 @@ const MYSQL: &[Rule] = &[
         "snapshot.locking.mode=minimal_percona|minimal_percona_no_table_locks",
         Nearest("minimal", "a snapshot stops all writers for a moment, and takes no backup lock"),
     ),
-    // Debezium always sets the driver's sslMode, beside which the driver ignores these.
+    // Debezium always sets the driver's sslMode, which makes the driver ignore these.
     (
         "database.useSSL=false database.requireSSL=false database.verifyServerCertificate=false",
         Idle("database.ssl.mode alone asks for TLS, as in Debezium"),
@@ -155,7 +155,7 @@ const MONGODB: &[Rule] = &[
     renamed("heartbeat.topics.prefix", "topic.heartbeat.prefix"),
     renamed("initial.sync.max.threads", "snapshot.max.threads"),
     ("mongodb.hosts", Lacking("the servers are named in another form now. Write them into mongodb.connection.string instead")),
-    // Whoever comes from another database and only removes these captures everything.
+    // A user coming from a relational connector who just removed these would capture everything.
     (
         "table.include.list table.exclude.list",
         Lacking("MongoDB has no tables. Choose its collections with collection.include.list or collection.exclude.list instead"),
@@ -182,7 +182,7 @@ const SINK: &[Rule] = &[
 
 const EXTRACT_KEYS: &[Rule] = &[
     ("drop.deletes", Renamed(Successor { name: "delete.handling.mode", values: &[("true", "drop"), ("false", "none")], is_weaker: true })),
-    // Without its block, this one name would stand for the time of the capture.
+    // Without the `source.` prefix, `ts_ms` would mean the processing time.
     converted("add.source.fields", "add.fields", &[("ts_ms", "source.ts_ms:ts_ms")]),
     ("operation.header=false", Lacking("the header has another name now. Replace it with add.headers=op")),
 ];
@@ -205,8 +205,8 @@ fn is_of_version_1(class: &str, config: &Properties) -> bool {
     is_source && config.contains_key(SERVER_NAME) && !config.contains_key("topic.prefix")
 }
 
-/// Returns the settings with which a config keeps the defaults of the Debezium that it was written
-/// for. Each comes after the key that shows the config's age.
+/// Returns the settings that preserve the defaults of the Debezium version a config was written
+/// for, as (legacy key that reveals the version, key, value).
 pub(in crate::config) fn old_defaults(class: &str, config: &Properties) -> Vec<(String, String, String)> {
     let is_old = is_of_version_1(class, config);
     let mut defaults = Vec::new();
@@ -255,7 +255,7 @@ fn skipped_truncates(class: &str, config: &Properties) -> Option<(String, String
     Some((shows_age.to_owned(), SKIPPED.to_owned(), codes.join(",")))
 }
 
-/// Adds what a config that Java has run does not show: its slot, and the defaults of its version.
+/// Adds compatibility notes on implicit state: the slot's plugin, and version-specific defaults.
 pub(in crate::config) fn note_unstated(class: &str, config: &Properties, fit: &mut Fit) {
     let plugin = config.get("plugin.name").map(|name| name.trim().to_ascii_lowercase());
     if class.starts_with(OF_POSTGRES) && plugin.is_some_and(|name| name == "decoderbufs" || name.starts_with("wal2json")) {

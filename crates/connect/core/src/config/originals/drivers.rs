@@ -1,6 +1,6 @@
 //! The parameters that Debezium and the JDBC connectors pass on to Java's database drivers.
 //!
-//! A driver ignores a parameter that it lacks, and most others only tune it. These are the rest.
+//! Drivers ignore unknown parameters, and most others are for tuning. This file lists the rest.
 //!
 //! Source: `PGProperty` of pgjdbc 42.7, `PropertyKey` of Connector/J 9.1, and `Configuration` of
 //! MariaDB's driver 3.5.
@@ -34,7 +34,7 @@ const OF_CONNECTIONS: &[Rule] = &[
     ),
 ];
 
-/// Debezium reads most values past its driver, so these count only for the JDBC connectors.
+/// Parameters that change values in JDBC connectors. Debezium mostly bypasses its driver.
 const OF_VALUES: &[Rule] = &[(
     "blobsAreStrings=false characterSetResults=UTF-8|utf8 connectionCollation convertBooleanToNumeric=false date_class date_precision \
      date_string_format forceConnectionTimeZoneToSession=false jdbcCompliantTruncation=true maxRows=-1 padCharsWithSpace=false \
@@ -43,13 +43,13 @@ const OF_VALUES: &[Rule] = &[(
     Lacking("Java's driver reads or writes other values with it. Remove it if the usual ones will do"),
 )];
 
-/// Returns the entry of a parameter that must not be passed over.
+/// Returns the rule for a driver parameter that is unsafe to ignore.
 pub(in crate::config) fn weighty(parameter: &str, reads_values: bool) -> Option<Entry> {
     let of_values = if reads_values { OF_VALUES } else { &[] };
     entries(OF_CONNECTIONS).chain(entries(of_values)).find(|entry| entry.name.eq_ignore_ascii_case(parameter))
 }
 
-/// Returns whether a text is the URL of a database for which ottla has no driver.
+/// Returns whether `url` is for a database that ottla has no driver for.
 pub(in crate::config) fn is_foreign_url(url: &str) -> bool {
     let driver = url.trim().strip_prefix("jdbc:").and_then(|rest| rest.split(':').next());
     driver.is_some_and(|driver| !["postgresql", "mysql", "mariadb", "sqlite"].contains(&driver))

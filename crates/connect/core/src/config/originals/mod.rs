@@ -1,5 +1,5 @@
-//! The keys that the Java originals of our plugins have or had, and that the plugins do not define:
-//! old names, keys that only tune Java, and keys that ottla cannot obey.
+//! Rules for config keys that the original Java plugins have or had and the native ones do not:
+//! renamed keys, JVM tuning keys and unsupported keys.
 //!
 //! Invariant: a fully known class has every such key of its original listed. That is why any other
 //! key may pass with a warning: Java ignores it too.
@@ -14,31 +14,29 @@ use ottla_client::ClientKind;
 
 pub(super) use self::debezium::{OLD_CLASSES, note_unstated, old_defaults};
 
-/// What becomes of a key.
 #[derive(Clone, Copy)]
 pub(super) enum Fate {
-    /// It is obeyed under another name.
+    /// The key is applied under a new name.
     Renamed(Successor),
-    /// It has the value that the rule names, and is obeyed with this one.
+    /// The deprecated value named by the rule is replaced with this one.
     OldValue(&'static str),
-    /// ottla lacks the values that the rule names. A stored config runs with this one instead, and
-    /// the text says what differs.
+    /// Unsupported values. Holds the fallback for stored configs, and how it differs.
     Nearest(&'static str, &'static str),
-    /// The plugin obeys it, although newer versions of the original do not. The text is the advice.
+    /// Still applied here, but ignored by newer Java versions. Holds the advice.
     Outdated(&'static str),
-    /// Nothing depends on it here, for this reason.
+    /// The key has no effect, for this reason.
     Idle(&'static str),
-    /// Java obeys it, but no record is lost or exposed without it. It refuses only a new config.
+    /// Unsupported, but ignoring it loses or exposes no record. Rejected only in new configs.
     Missed(&'static str),
-    /// Java obeys it, and other records would flow without it. The text has the cause and the advice.
+    /// Unsupported, and ignoring it would change the records. Holds the reason and the advice.
     Lacking(&'static str),
-    /// The rest of its name is a property of a client.
+    /// A prefix for Kafka client properties.
     OfClient(ClientKind),
-    /// The rest of its name says where a cluster is, or how to log in.
+    /// A prefix for a cluster's address and authentication properties.
     OfConnection,
-    /// Debezium passes the rest of its name to a JDBC driver.
+    /// A prefix for parameters that Debezium passes to a JDBC driver.
     OfDebeziumsDriver,
-    /// A JDBC connector passes the rest of its name to its driver.
+    /// A prefix for parameters that a JDBC connector passes to its driver.
     OfDriver,
     /// It is a JDBC URL, and so chooses a driver.
     Url,
@@ -53,8 +51,8 @@ pub(super) struct Successor {
     pub(super) is_weaker: bool,
 }
 
-/// Keys, parted by spaces, and their fate. `NAME*` stands for all keys that begin so, and
-/// `NAME=A|B` lists the values that ask for nothing but what ottla does.
+/// Space-separated keys, and how they are handled. `NAME*` matches a prefix, and `NAME=A|B` lists
+/// the values that match ottla's behavior.
 pub(super) type Rule = (&'static str, Fate);
 
 const fn renamed(old: &'static str, name: &'static str) -> Rule {
@@ -69,7 +67,7 @@ const TUNES_JAVA: Fate = Fate::Idle("it only tunes the Java original");
 const OF_JDBC: &[Rule] = &[("connection.url", Fate::Url), ("connection.*", Fate::OfDriver)];
 const NO_JMX: Fate = Fate::Idle("ottla has no JMX, and its worker has /metrics");
 
-/// The beginning of some classes, and their rules. The first rule that has a key counts.
+/// A class name prefix and its rules. The first rule that matches a key wins.
 type Original = (&'static str, &'static [&'static [Rule]]);
 
 const FULLY_KNOWN: [&[Original]; 4] = [kafka::ORIGINALS, debezium::ORIGINALS, confluent::ORIGINALS, community::ORIGINALS];
@@ -79,15 +77,14 @@ fn rules_of(class: &str) -> Option<&'static [&'static [Rule]]> {
     originals.find(|(beginning, _)| class.starts_with(beginning)).map(|(_, rules)| *rules)
 }
 
-/// Returns whether all keys of a class's original are known.
+/// Returns whether the rules list every key of the Java plugin.
 pub(super) fn is_fully_known(class: &str) -> bool {
     FULLY_KNOWN.into_iter().flatten().any(|(beginning, _)| class.starts_with(beginning))
 }
 
-/// One key of a rule.
 #[derive(Clone, Copy)]
 pub(super) struct Entry {
-    /// The key, or the beginning of keys.
+    /// The key or key prefix.
     pub(super) name: &'static str,
     pub(super) is_prefix: bool,
     values: &'static str,
@@ -100,7 +97,7 @@ impl Entry {
         Entry { name: name.trim_end_matches('*'), is_prefix: name.ends_with('*'), values, fate }
     }
 
-    /// Returns what follows the entry's name in a key that it stands for.
+    /// If `key` matches this entry, returns the part after the entry's name.
     pub(super) fn rest_of<'a>(&self, key: &'a str) -> Option<&'a str> {
         key.strip_prefix(self.name).filter(|rest| self.is_prefix || rest.is_empty())
     }

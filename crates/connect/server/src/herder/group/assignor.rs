@@ -1,4 +1,4 @@
-//! The leader's choice of who runs which connector and task. It is pure.
+//! Assigns connectors and tasks to workers, on the leader. It does no I/O.
 //!
 //! Invariant: a job is assigned only if no member holds it. So a job moves in two rounds: the first
 //! revokes it, and its worker stops it before it joins the second.
@@ -17,7 +17,6 @@ use ottla_wire::internal::{Collect, SharedSort};
 
 use super::protocol::{Assignment, Protocol, WorkerState};
 
-/// The members by their ids.
 pub(crate) type Members = BTreeMap<String, WorkerState>;
 
 /// The jobs that only one member may run.
@@ -32,18 +31,18 @@ struct Owner {
     url: String,
 }
 
-/// What a leader remembers of its last round. A new leader begins with nothing, so it cannot tell
-/// lost jobs from new ones and assigns both at once.
+/// The leader's state from the previous rebalance. A new leader has none, so it cannot distinguish
+/// lost jobs from new ones and assigns both immediately.
 pub(crate) struct Assignor {
     max_delay: Duration,
     members: BTreeSet<String>,
     /// Includes the jobs that wait for a worker that has left.
     owners: BTreeMap<Job, Owner>,
-    /// When those stop waiting.
+    /// When the jobs of departed workers are reassigned.
     deadline: Option<Duration>,
 }
 
-/// One member's part of a round.
+/// One member's jobs during a rebalance.
 struct Load<'a> {
     member: &'a str,
     url: &'a str,
@@ -67,7 +66,7 @@ impl Assignor {
         Assignor { max_delay, members: BTreeSet::new(), owners: BTreeMap::new(), deadline: None }
     }
 
-    /// Does as [`Assignor::assign`] with all jobs but the reserved ones, which go to their member.
+    /// Like [`Assignor::assign`], but the reserved jobs go to their designated member.
     pub(crate) fn assign_but(
         &mut self,
         reserved: &Reserved<'_>,
@@ -158,7 +157,7 @@ impl Assignor {
             let owner = Owner { member: load.member.to_owned(), url: load.url.to_owned() };
             self.owners.extend(load.kept.iter().map(|job| ((*job).clone(), owner.clone())));
         }
-        // The wire has whole milliseconds, and zero would mean that nothing waits.
+        // The protocol carries whole milliseconds, and zero would mean no delay.
         let delay = self.deadline.map_or(Duration::ZERO, |deadline| (deadline - now).max(Duration::from_millis(1)));
         loads.into_iter().map(|load| (load.member.to_owned(), Assignment { delay, ..load.result })).collect_map()
     }
@@ -201,7 +200,7 @@ mod tests {
         (id.to_owned(), WorkerState { url: url.to_owned(), ..WorkerState::default() })
     }
 
-    /// Plays a round in which all members do as they are told.
+    /// Simulates a rebalance in which all members apply their assignments.
     fn round(assignor: &mut Assignor, jobs: &Jobs, members: &mut Members, now: Duration) -> BTreeMap<String, Assignment> {
         let assignments = assignor.assign(Protocol::Sessioned, jobs, members, now);
         for (id, state) in members {
@@ -256,7 +255,7 @@ mod tests {
     }
 
     proptest! {
-        /// The members begin with any jobs, also the same ones and deleted ones.
+        /// Members start with arbitrary jobs, including duplicates and deleted ones.
         #[test]
         fn two_rounds_give_each_job_to_one_member_and_all_an_equal_share(
             tasks in prop::collection::vec(0..6_u32, 0..5),

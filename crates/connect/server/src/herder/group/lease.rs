@@ -31,7 +31,6 @@ pub(in crate::herder) struct Lease<'a> {
     group: &'a GroupSettings,
     /// Set when the worker has given up jobs that the leader counts as its own.
     pub(super) must_rejoin: AtomicBool,
-    /// Wakes the member.
     pub(super) wake: Arc<Notify>,
 }
 
@@ -60,12 +59,12 @@ impl<'a> Lease<'a> {
         self.wake.notify_one();
     }
 
-    /// Runs until it is dropped.
+    /// Keeps the lease alive until the future is dropped.
     pub(in crate::herder) async fn keep(&self) {
         tokio::join!(self.send_heartbeats(), self.watch());
     }
 
-    /// Gives up when the lease ends, and wakes the member when the configs change.
+    /// Revokes all jobs when the lease expires, and wakes the member on config changes.
     async fn watch(&self) {
         let (mut membership, mut configs) = (self.core.membership.subscribe(), self.core.configs.subscribe());
         loop {
@@ -95,7 +94,7 @@ impl<'a> Lease<'a> {
                 continue;
             }
             let request = HeartbeatRequest { group_id: self.group.group_id.clone(), generation_id, member_id, ..Default::default() };
-            // A coordinator that hangs must leave time to find its successor.
+            // If the coordinator hangs, there must be time left to find its successor.
             match self.heartbeat(&self.cluster.until(sent + self.group.session_timeout / 2), &request).await {
                 Err(error) if error.is(ErrorCode::IllegalGeneration) || error.is(ErrorCode::UnknownMemberId) => {}
                 Err(error) if !error.is(ErrorCode::RebalanceInProgress) => {
@@ -113,8 +112,7 @@ impl<'a> Lease<'a> {
         ApiError::check(cluster.send_to(coordinator, request).await?.error_code, None)
     }
 
-    /// Removes the member that this worker was before it was killed. The first join would otherwise
-    /// wait for the end of its session.
+    /// Removes this worker's stale member after a crash, so joining need not await its session.
     ///
     /// The client id must contain the address on which this process listens. A member with the same
     /// id on the same host then cannot be alive. If it is, it loses its jobs and joins again.
@@ -132,7 +130,7 @@ impl<'a> Lease<'a> {
                 group.members.iter().filter(|it| it.member_id != own_id && (&it.client_id, &it.host) == (&own.client_id, &own.host));
             let earlier: Vec<_> = earlier.map(|it| MemberToRemove { member_id: it.member_id.clone(), group_instance_id: None }).collect();
             if !earlier.is_empty() && admin.remove_members_from_group(&groups[0], &earlier).await.is_ok() {
-                info!("took the place in the group {} that this worker had before", groups[0]);
+                info!("replaced this worker's previous member in the group {}", groups[0]);
             }
             return;
         }

@@ -28,7 +28,7 @@ use crate::herder::membership::Leader;
 use crate::herder::schedule::Schedule;
 use crate::herder::settings::{ClusterSettings, NO_URL};
 
-/// The pause before a member that was refused, or got no assignment, joins again.
+/// The backoff before rejoining after a rejection or a failed assignment.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
 pub(in crate::herder) struct Member<'a> {
@@ -37,17 +37,17 @@ pub(in crate::herder) struct Member<'a> {
     lease: &'a Lease<'a>,
     assignor: Assignor,
     began: Instant,
-    /// Of the last assignment; `None` before the first.
+    /// The protocol of the last assignment, if any.
     protocol: Option<Protocol>,
     state: WorkerState,
     joined_at: Instant,
     term: u64,
-    /// What this worker has worked out as the leader, for when the assignment arrives.
+    /// The job owners computed as leader, held until the assignment arrives.
     owners: BTreeMap<Job, String>,
     /// When the delay of the last assignment ends.
     rejoin_at: Option<Instant>,
     is_behind: bool,
-    /// Why the coordinator has refused the last join.
+    /// Why the coordinator has rejected the last join.
     pub(in crate::herder) refusal: Option<String>,
 }
 
@@ -105,7 +105,7 @@ impl<'a> Member<'a> {
         let furthest = members.values().map(|state| state.revision).max().unwrap_or(0);
         let is_failed = !self.catch_up(furthest).await;
         let configs = self.core.configs.snapshot();
-        // Only the leader stores task configs and fences tasks, and it takes ports to ask it for that.
+        // Only the leader stores task configs and fences tasks, and followers need REST for that.
         let (lacks_ports, exactly_once) = (urls.contains(NO_URL), self.core.worker.config().exactly_once());
         let is_reserved = |job: &Job| lacks_ports && (job.task.is_none() || exactly_once);
         let reserved = Reserved { member: &response.leader, jobs: &is_reserved };
@@ -163,7 +163,7 @@ impl<'a> Member<'a> {
             return Err(Next::Join.into());
         }
         if !(assigned.is_empty() && revoked.is_empty()) {
-            info!("generation {generation}: {} connectors and tasks come to this worker, and {} go", assigned.len(), revoked.len());
+            info!("generation {generation}: {} connectors and tasks assigned to this worker, {} revoked", assigned.len(), revoked.len());
         }
         // Programs that start a worker wait for these lines of Kafka's.
         info!("Joined group at generation {generation}");
@@ -203,7 +203,7 @@ impl GroupProtocol for Member<'_> {
                 }
             }
             match (&self.refusal, self.protocol) {
-                // What refuses a worker at its start is a wrong setting.
+                // A rejection at startup means a misconfiguration.
                 (Some(_), None) => return Next::End,
                 (Some(_), Some(_)) => sleep(REFUSAL_PAUSE).await,
                 (None, _) => {}
@@ -273,7 +273,7 @@ impl GroupProtocol for Member<'_> {
 
     fn on_lost(&mut self) {
         self.assignor = Assignor::new(self.settings.max_delay);
-        self.lease.give_up("the group has gone on without this worker");
+        self.lease.give_up("this worker was removed from the group");
     }
 
     fn on_member_changed(&mut self, member_id: &str, generation: i32) {

@@ -1,4 +1,4 @@
-//! What workers say when they join their group, and what the leader answers, in Java's bytes.
+//! Connect's group protocol: member metadata and assignments, wire-compatible with Java.
 //!
 //! Source: `ConnectProtocol`, `IncrementalCooperativeConnectProtocol`; KIP-415, KIP-507.
 
@@ -10,7 +10,7 @@ use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, Writer};
 
 /// Stands for the connector itself in a list of tasks.
 const CONNECTOR: i32 = -1;
-/// The wire has a connector's name once, and each of its jobs gets a copy. This limits the copies.
+/// Limits decoded size: a connector's name is sent once, but copied into each of its jobs.
 const MAX_NAME_BYTES: usize = 64 << 20;
 
 /// The number is the version on the wire.
@@ -25,7 +25,7 @@ pub(crate) enum Protocol {
 }
 
 impl Protocol {
-    /// The best comes first.
+    /// In order of preference.
     pub(crate) const ALL: [Protocol; 3] = [Protocol::Sessioned, Protocol::Compatible, Protocol::Eager];
 
     pub(crate) fn name(self) -> &'static str {
@@ -54,7 +54,7 @@ pub(crate) struct Assignment {
     /// With the eager protocol all of the member's jobs, otherwise the new ones.
     pub(crate) assigned: Jobs,
     pub(crate) revoked: Jobs,
-    /// When the members have to join again, unless it is zero.
+    /// The delay after which members must rejoin, or zero for none.
     pub(crate) delay: Duration,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Assignment {
 pub(crate) struct WorkerState {
     pub(crate) url: String,
     pub(crate) revision: Revision,
-    /// The eager protocol does not send these.
+    /// The jobs that the worker holds. The eager protocol does not send them.
     pub(crate) held: Jobs,
 }
 
@@ -122,7 +122,7 @@ impl WorkerState {
     }
 }
 
-/// Java says -1 for an empty topic, and would wait for ever to reach 0.
+/// Java says -1 for an empty topic, and would wait forever to reach 0.
 fn write_revision(writer: &mut Writer, revision: Revision) {
     writer.i64(if revision == 0 { -1 } else { revision });
 }

@@ -1,4 +1,4 @@
-//! A request to a worker that has Java's workers beside it, and the steps that its handlers share.
+//! The request context and shared helpers for a worker that also fronts Java workers.
 
 use bytes::Bytes;
 use hyper::{Response, StatusCode};
@@ -32,7 +32,6 @@ impl From<Unavailable> for Refusal {
 }
 
 impl Both<'_> {
-    /// Returns the handler for this worker's own connectors.
     pub(super) fn native(&self) -> Connectors<'_> {
         Connectors { herder: self.herder, worker: self.worker, plugins: self.plugins, call: self.call }
     }
@@ -49,13 +48,12 @@ impl Both<'_> {
         self.herder.other_leader().filter(|_| self.java.is_child())
     }
 
-    /// Has the request forwarded unless this worker can reach Java's.
+    /// Returns a forward error unless this worker can reach the Java worker.
     pub(super) fn require_host(&self) -> Result<()> {
         self.host().map_or(Ok(()), |url| Err(Refusal::Forward(url)))
     }
 
-    /// Returns the request's path for Java. It is encoded again, because Jetty would read a `;` as the
-    /// end of a name.
+    /// Re-encodes the request path for Java, because Jetty treats `;` as the end of a name.
     pub(super) fn path(&self) -> String {
         self.call.path.iter().map(|segment| format!("/{}", encoded(segment))).collect()
     }

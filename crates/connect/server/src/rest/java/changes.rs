@@ -1,4 +1,4 @@
-//! The requests that create, validate and change connectors of both groups.
+//! Requests that create, validate and change native and Java connectors.
 //!
 //! A new connector runs here unless it needs a jar. One that exists stays where it is.
 
@@ -48,8 +48,8 @@ impl Both<'_> {
         }
     }
 
-    /// Returns a refusal for each old name that ottla obeys and Java ignores, because it may be that
-    /// of a filter. Those in `stored` have been ignored before.
+    /// Returns an error for each deprecated key that ottla applies but Java ignores, because it may
+    /// be a filter. Keys in `stored` were already being ignored.
     pub(super) async fn ignored_in_java(&self, config: &Properties, stored: &Properties) -> Result<Vec<String>> {
         let (mut names, class) = (old_names(self.plugins, config), config.get("connector.class").map_or("", |class| class.trim()));
         names.retain(|_, old| !stored.contains_key(old));
@@ -92,7 +92,7 @@ impl Both<'_> {
         }
     }
 
-    /// The name is free in both groups.
+    /// The caller has checked that neither group uses the name.
     async fn create_in_java_if_needed(&self, new: &NewConnector) -> Result<Option<Response<Bytes>>> {
         let is_for_java = self.needs_java(&new.config).await?;
         self.check_name(&new.name, is_for_java).await?;
@@ -153,7 +153,7 @@ impl Both<'_> {
             return self.native().one(route).await;
         }
         if let Some(connector) = self.java.find(name).await? {
-            // A move holds the connector's turn in the leader.
+            // A move holds the connector's lock on the leader.
             self.herder.require_leader().await?;
             return self.change_in_java(route, name, &connector).await;
         }
@@ -192,7 +192,7 @@ impl Both<'_> {
                     "{name} runs in Java, which keeps no ledger and takes no requests for snapshots"
                 )));
             }
-            // This port refuses for all connectors what Java would take for more than was meant.
+            // Java would ignore the body and reset all offsets, so reject it natively.
             ConnectorRoute::ResetOffsets if !bodies::is_blank(self.call.request.body()) => return self.native().one(route).await,
             ConnectorRoute::AlterOffsets => body = offsets_body(bodies::offsets(self.call.body()?).map_err(Refusal::bad_request)?),
             ConnectorRoute::Restart => {
@@ -210,7 +210,7 @@ impl Both<'_> {
     }
 
     async fn reconfigure(&self, route: ConnectorRoute, name: &str, stored: &Properties) -> Result<Response<Bytes>> {
-        // This waits for a worker that is starting, which then tells its passwords.
+        // Wait for a starting worker, so that its password keys can be fetched.
         self.java.send(&Method::GET, "/", &Value::Null).await?;
         let secrets = self.secrets(stored).await;
         let mut config = self.edited(route, &secrets.hide(stored))?.unwrap_or_default();
@@ -247,7 +247,7 @@ pub(super) fn offsets_body(changes: OffsetChanges) -> Value {
     json!({"offsets": changes.into_iter().map(|(partition, offset)| json!({"partition": partition, "offset": offset})).collect::<Value>()})
 }
 
-/// Java would take that word for the password.
+/// Rejects masked values, which Java would use as the actual password.
 fn refuse_hidden(config: &Properties) -> Result<()> {
     let Some((key, _)) = config.iter().find(|(_, value)| value.contains(HIDDEN)) else { return Ok(()) };
     Err(Refusal::bad_request(format!(

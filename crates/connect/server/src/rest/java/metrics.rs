@@ -8,7 +8,7 @@ use super::screen::{correct_state, parts_of};
 use crate::herder::Herder;
 use crate::java::JavaWorkers;
 
-/// Returns lines that can stand before the worker's own metrics.
+/// Returns metric lines to prepend to the worker's own.
 pub(in crate::rest) async fn metrics(herder: &Herder, java: &JavaWorkers, format: Format) -> String {
     if herder.other_leader().is_some() {
         return String::new();

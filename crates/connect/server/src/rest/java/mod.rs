@@ -1,10 +1,9 @@
-//! Serves the connectors of Java's workers on this worker's port, beside its own.
+//! Serves Java connectors through this worker's REST API, together with the native ones.
 //!
-//! `both` is what a request has to work with. `reads` merges the lists and statuses, `changes`
-//! decides where a connector runs, and `moving` takes one to the other group. Every answer of Java's
-//! passes the `screen`.
+//! `both` holds the request context. `reads` merges lists and statuses, `changes` decides where a
+//! connector runs, `moving` moves one, and `screen` sanitizes every response from Java.
 //!
-//! Invariant: only the leader gives a name to a connector, after it has looked at both groups.
+//! Invariant: only the leader allocates connector names, after checking both groups.
 
 mod both;
 mod changes;

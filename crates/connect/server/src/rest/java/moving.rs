@@ -26,7 +26,7 @@ use crate::herder::HerderError;
 use crate::java::exclude_old_tasks;
 use crate::rest::error::{Refusal, Result, ok};
 
-/// Less than a request may take, so that the answer can say what is left to do.
+/// Below the request timeout, so that the response can say what remains to be done.
 const LIMIT: Duration = Duration::from_secs(80);
 const STATE_LIMIT: Duration = Duration::from_secs(20);
 /// More than Java gives a task to stop, by default.
@@ -41,7 +41,7 @@ enum Side {
     Java,
 }
 
-/// A connector on one side.
+/// A connector as it exists in the native or the Java group.
 struct Found {
     config: Properties,
     task_count: u32,
@@ -82,7 +82,7 @@ impl Both<'_> {
         let late = || Refusal::bad_request("Its old tasks have not ended in time, or a sink's group has other members.");
         match timeout_at(deadline, moving.run(&old, new.as_ref())).await.unwrap_or_else(|_| Err(late())) {
             Ok(state) => Ok(answer(true, state)),
-            // A client would repeat a conflict in silence, and the connector would stay stopped.
+            // Clients silently retry a 409, which would leave the connector stopped.
             Err(Refusal::Status(_, reason) | Refusal::Forward(reason)) => Err(Refusal::Status(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 format!("The move was interrupted, and {name} may be stopped; move it again, and then resume it. {reason}"),
@@ -98,7 +98,7 @@ fn without_runtime(config: &Properties) -> Properties {
 }
 
 impl Move<'_> {
-    /// Returns the body of a request to Java that must succeed. It outlasts a rebalance.
+    /// Sends a request to Java, retrying during rebalances. Fails on an error status.
     async fn ask(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
         loop {
             let (status, mut answer) = self.both.java.send(&method, path, body).await?;
@@ -138,7 +138,7 @@ impl Move<'_> {
         Ok(Some(Found { config: found.config, task_count: found.task_count, state }))
     }
 
-    /// A connector that restarts, or is between two workers, may be meant to run or not.
+    /// Waits for a stable state: a restarting or unassigned connector hides its target state.
     async fn settled_state_in_java(&self) -> Result<TargetState> {
         let began = Instant::now();
         while began.elapsed() < STATE_LIMIT {
@@ -153,7 +153,7 @@ impl Move<'_> {
         Err(Refusal::bad_request(format!("{} stays where it is. {reason}", self.name)))
     }
 
-    /// Refuses a move that cannot work, before anything has changed.
+    /// Rejects a move that cannot work, before anything has changed.
     async fn check(&self, old: &Found, new: Option<&Found>) -> Result<()> {
         let (both, name) = (self.both, self.name);
         let refuse = |reason: String| Err(Refusal::bad_request(format!("{name} stays where it is. {reason}")));
@@ -201,7 +201,7 @@ impl Move<'_> {
         refuse(answer["message"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// A move to Java creates the twin before its offsets, which must then not replace the real ones.
+    /// A move to Java creates the copy before its offsets, which must not replace the real ones.
     async fn are_offsets_in_doubt(&self, old: &Found, new: Option<&Found>) -> Result<bool> {
         let are_stopped = old.state == TargetState::Stopped && new.is_some_and(|new| new.state == TargetState::Stopped);
         Ok(are_stopped && self.to == Side::Native && !self.changes_from_java().await?.is_empty())
@@ -216,7 +216,7 @@ impl Move<'_> {
             Ok(infos) => infos.errors().into_iter().map(str::to_owned).collect(),
             Err(error) => vec![error.to_string()],
         };
-        // The key that was probably meant would change what runs.
+        // Correcting the typo would change the connector's behavior.
         if errors.iter().any(|error| error.starts_with("Unknown configuration")) {
             errors.push("To keep what runs now, remove an unknown key.".to_owned());
         }
@@ -234,7 +234,7 @@ impl Move<'_> {
         Ok(errors.filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
-    /// Returns the group with which the old tasks' transactional ids begin.
+    /// Returns the group id that prefixes the old tasks' transactional ids.
     fn old_group(&self) -> Option<&str> {
         match self.from {
             Side::Java => self.both.java.group(),
@@ -242,11 +242,11 @@ impl Move<'_> {
         }
     }
 
-    /// Returns the state that the connector has now.
+    /// Performs the move, and returns the connector's resulting state.
     async fn run(&self, old: &Found, new: Option<&Found>) -> Result<TargetState> {
         let both = self.both;
         self.stop_old().await?;
-        // A twin that has been resumed is ahead of the old connector, and keeps a sink's group busy.
+        // A resumed copy is ahead of the old connector, and keeps a sink's group non-empty.
         if let Some(new) = new.filter(|new| new.state != TargetState::Stopped) {
             return self.delete_old().await.map(|()| new.state);
         }
@@ -294,7 +294,7 @@ impl Move<'_> {
         }
         self.tell(Method::DELETE, "").await?;
         self.both.java.remember(self.name, None);
-        // The next status must not find a twin.
+        // Refresh the cache, so that the next status shows no duplicate.
         Ok(self.both.java.find(self.name).await.map(drop)?)
     }
 
@@ -324,7 +324,7 @@ impl Move<'_> {
         Ok(())
     }
 
-    /// Returns what gives this side Java's offsets. A child shares them.
+    /// Returns the changes that import Java's offsets. A child worker already shares them.
     async fn changes_from_java(&self) -> Result<OffsetChanges> {
         if self.both.java.is_child() {
             return Ok(Vec::new());
@@ -357,7 +357,7 @@ impl Move<'_> {
     }
 }
 
-/// Returns the changes that turn `present` into `wanted`. Groups that share their offsets need none.
+/// Returns the offset changes that turn `present` into `wanted`.
 fn difference(wanted: Offsets, present: Offsets) -> OffsetChanges {
     let key = |partition: &JsonMap| json!(partition.iter().collect_map()).to_string();
     let mut present: BTreeMap<String, _> = present.into_iter().map(|entry| (key(&entry.0), entry)).collect_map();

@@ -1,7 +1,6 @@
-//! The requests that read connectors and plugins of both groups.
+//! Requests that read native and Java connectors and plugins.
 //!
-//! Invariant: a connector whose worker does not answer stays in every list. It is `UNASSIGNED`, and
-//! its trace says why.
+//! Invariant: a connector on an unresponsive worker is listed as `UNASSIGNED`, with the reason.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use crate::rest::error::{Refusal, Result, message_of, ok};
 use crate::rest::routes::ConnectorRoute;
 use crate::rest::{entities, plugins};
 
-/// The leader gives up on Java's worker before this.
+/// Longer than the leader's own timeout for the Java worker.
 const LEADER_LIMIT: Duration = Duration::from_secs(25);
 const NO_STATUS: &str = "No Java worker has reported on it";
 
@@ -60,7 +59,7 @@ impl Both<'_> {
         Ok(ok(&all))
     }
 
-    /// Returns the leader's answer to this very request.
+    /// Forwards this request to the leader and returns its response.
     async fn ask_leader(&self, url: &str) -> std::result::Result<Value, Unavailable> {
         let reason = match timeout(LEADER_LIMIT, self.peers.forward(url, self.call)).await {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(json_of(&answer)),
@@ -68,7 +67,7 @@ impl Both<'_> {
             Ok(Err(Refusal::Status(_, message) | Refusal::Forward(message))) => message,
             Err(_) => format!("no answer within {} seconds", LEADER_LIMIT.as_secs()),
         };
-        Err(Unavailable(format!("The leader at {url}, which has to run Java's worker, does not tell: {reason}")))
+        Err(Unavailable(format!("The leader at {url}, which has to run Java's worker, is unavailable: {reason}")))
     }
 
     pub(super) async fn read(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
@@ -139,7 +138,7 @@ impl Both<'_> {
         json!({"name": name, "connector": own, "tasks": tasks, "type": connector.kind})
     }
 
-    /// A move was interrupted, or somebody has gone to Java's own port.
+    /// Warns of a name in both groups, after an interrupted move or direct use of Java's API.
     fn warn_of_twin(&self, name: &str, status: &mut Value) {
         if status["connector"].is_object() && status["connector"]["trace"].is_null() {
             status["connector"]["trace"] = json!(format!("Java's workers have a connector {name} too; 'ottla connect move' leaves one"));

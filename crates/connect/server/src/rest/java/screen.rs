@@ -1,4 +1,4 @@
-//! Makes Java's answers fit to be shown: without secrets, and without the state of a dead worker.
+//! Sanitizes Java's responses: removes secrets and the stale states of a dead worker.
 
 use ottla_connect_api::Properties;
 use ottla_connect_core::config::JavaSecrets;
@@ -19,7 +19,6 @@ impl Both<'_> {
         Ok(self.java.keep_out_of_log(self.worker, self.plugins, config).await.map_err(HerderError::from)?)
     }
 
-    /// Takes the secrets of `config` out of texts.
     async fn redact(&self, config: &Properties, texts: Vec<&mut Value>) -> Result<()> {
         if texts.is_empty() {
             return Ok(());
@@ -33,7 +32,7 @@ impl Both<'_> {
         Ok(())
     }
 
-    /// Screens any answer about the connector with this config, but its config alone or its tasks.
+    /// Sanitizes a response about a connector, other than its bare config or its tasks.
     pub(super) async fn screen(&self, config: &Properties, answer: &mut Value) -> Result<()> {
         if let Some(shown) = answer.get_mut("config") {
             self.screen_config(shown).await;
@@ -74,7 +73,7 @@ impl Both<'_> {
         self.redact(config, values).await
     }
 
-    /// Java shows each value as it has resolved it, also one from a provider of secrets.
+    /// Java's validation response includes resolved values, even from secret providers.
     pub(super) async fn screen_validation(&self, config: &Properties, infos: &mut Value) -> Result<()> {
         self.screen(config, infos).await?;
         let (shown, mut errors) = (self.secrets(config).await.hide(config), Vec::new());
@@ -105,7 +104,7 @@ pub(super) fn parts_of(answer: &mut Value) -> Vec<&mut Value> {
     parts
 }
 
-/// The status topic keeps the last words of a child that was killed, until the next one has the job.
+/// The status topic keeps a killed child's last state until the next child takes the job.
 pub(super) fn correct_state(java: &JavaWorkers, part: &mut Value) {
     if java.is_child() && part["state"] == "RUNNING" && part["worker_id"].as_str() != java.child_id().as_deref() {
         part["state"] = json!("UNASSIGNED");

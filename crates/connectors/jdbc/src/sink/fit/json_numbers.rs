@@ -1,5 +1,4 @@
-//! Finds the numbers in JSON that MySQL would change. It keeps integers of 64 bits, and makes a float
-//! of every other number.
+//! Finds JSON numbers that MySQL would alter: it stores all but 64-bit integers as floats.
 
 use ottla_connector_datum::Datum;
 
@@ -8,8 +7,8 @@ use crate::sink::loss::Loss;
 
 const TOO_LONG: Misfit = Misfit::Value("has a number that MySQL's JSON would round; make the column a LONGTEXT");
 
-/// Refuses a number that no float holds. One that MySQL only reads badly is a loss, because the
-/// results of ordinary arithmetic are among those.
+/// Rejects a number that no float represents. One that MySQL merely parses imprecisely is reported
+/// as a loss, because ordinary arithmetic results are affected.
 pub(super) fn check(json: &str) -> Result<Option<Loss>, Misfit> {
     let mut loss = None;
     for text in numbers(json).filter(|text| text.parse::<i64>().is_err() && text.parse::<u64>().is_err()) {
@@ -42,8 +41,8 @@ fn numbers(json: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// MySQL makes a float of the digits, and then multiplies or divides it by a power of ten. Each step
-/// may round. This returns the size of the result, unless there are too many digits to tell.
+/// Emulates MySQL's parser, which converts the digits to a float and then scales it, rounding at
+/// each step. Returns the magnitude, or `None` if there are too many digits.
 fn as_mysql_reads(text: &str) -> Option<f64> {
     let (digits, exponent) = text.trim_start_matches('-').split_once(['e', 'E']).unwrap_or((text.trim_start_matches('-'), "0"));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));

@@ -1,4 +1,4 @@
-//! Converts a value for a type that only one of the databases has.
+//! Converts values for database-specific column types.
 
 use bigdecimal::{BigDecimal, ToPrimitive};
 use ottla_connect_api::{Schema, Value};
@@ -11,12 +11,12 @@ use crate::time::clock;
 
 const TOO_SHORT_A_UNIT: Misfit = Misfit::Value("has a smaller unit than the column keeps");
 const NO_SHAPE: Misfit = Misfit::Value("is not a shape in WKB");
-/// The bit of extended WKB's type that says that a coordinate system follows.
+/// The EWKB type flag that indicates an SRID.
 const HAS_SRID: u32 = 0x2000_0000;
 
 impl Fitter<'_> {
-    /// With `include.unknown.datatypes`, a type's text comes in the form of bytes. The text of a type
-    /// that events know has a mark that no such form has, or a named schema.
+    /// With `include.unknown.datatypes`, an unknown type's text arrives encoded as bytes. A known
+    /// type is recognized by its named schema, or by a character that no such encoding uses.
     pub(super) fn other(&self, schema: Option<&Schema>, datum: &Datum) -> Result<Cell, Misfit> {
         let text = self.text(schema, datum)?;
         let is_plain = matches!(datum, Datum::Text(_)) && schema.is_some_and(|schema| schema.name.is_none());
@@ -24,7 +24,7 @@ impl Fitter<'_> {
         Ok(Cell::Text(decoded.unwrap_or(text)))
     }
 
-    /// A text with a currency's sign is the server's own, and a number must get the server's point.
+    /// Passes currency strings through, and gives numbers the server's decimal separator.
     pub(super) fn money(&self, datum: &Datum, scale: i32, point: &str) -> Result<Cell, Misfit> {
         match (self.decimal(datum, Some((0, scale))), datum) {
             (Ok(Cell::Text(number)), _) => Ok(Cell::Text(number.replace('.', point))),
@@ -35,7 +35,7 @@ impl Fitter<'_> {
 
     pub(super) fn bits(&self, schema: Option<&Schema>, datum: &Datum, is_varying: bool) -> Result<Cell, Misfit> {
         if self.dialect == Dialect::Mysql {
-            // The JDBC source has a negative number for 64 bits of which the highest is set.
+            // The JDBC source emits a negative number for 64 bits with the top bit set.
             return Ok(match self.integer(datum)? {
                 Cell::Integer(number @ ..0) => Cell::Unsigned(number.cast_unsigned()),
                 cell => cell,
@@ -79,7 +79,7 @@ impl Fitter<'_> {
         }))
     }
 
-    /// PostGIS has the coordinate system inside of extended WKB, and MySQL before plain WKB.
+    /// PostGIS embeds the SRID in EWKB, while MySQL puts it before plain WKB.
     pub(super) fn geometry(&self, datum: &Datum) -> Result<Cell, Misfit> {
         let shape = match datum {
             Datum::Nested(shape) => shape,
@@ -122,7 +122,7 @@ impl Fitter<'_> {
     }
 }
 
-/// Takes a number that is the float which the column will hold, or that is how this float prints.
+/// Accepts a number only if it equals the stored float or that float's printed form.
 pub(super) fn scaled_float(datum: &Datum, is_single: bool, scale: u8) -> Result<Cell, Misfit> {
     let number = exact(datum)?;
     let given: f64 = number.to_scientific_notation().parse().map_err(|_| NOT_A_NUMBER)?;
@@ -136,13 +136,13 @@ pub(super) fn scaled_float(datum: &Datum, is_single: bool, scale: u8) -> Result<
     if is_kept { Ok(Cell::Float(stored)) } else { Err(TOO_EXACT) }
 }
 
-/// MySQL would take a number that is not a label for the position of one.
+/// MySQL would treat a number that is not a label as a label's index.
 pub(super) fn label(text: String, labels: &[String]) -> Result<Cell, Misfit> {
     let is_position = text.trim().parse::<u64>().is_ok() && !labels.contains(&text);
     if is_position { Err(Misfit::Value("is not among the column's labels")) } else { Ok(Cell::Text(text)) }
 }
 
-/// Takes the text of a time or an interval whose seconds have at most so many digits.
+/// Accepts a time or interval string with at most `digits` fractional digits.
 pub(super) fn with_fraction(text: String, digits: u8) -> Result<Cell, Misfit> {
     let (before, fraction) = text.rsplit_once('.').unwrap_or_default();
     let is_of_second = before.contains(':') || text.ends_with('S');
@@ -150,7 +150,7 @@ pub(super) fn with_fraction(text: String, digits: u8) -> Result<Cell, Misfit> {
     if is_of_second && fraction.len() > digits.into() { Err(TOO_FINE) } else { Ok(Cell::Text(text)) }
 }
 
-/// Events have an `hstore` as a map, or as JSON in a string. Any other string is the server's own.
+/// Events carry an `hstore` as a map or a JSON string. Other strings are in native syntax.
 pub(super) fn hstore(datum: &Datum) -> Result<Cell, Misfit> {
     const NOT_TEXTS: Misfit = Misfit::Value("has a key or a value that is not a string");
     let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));

@@ -1,4 +1,4 @@
-//! Holds back the partitions whose copies the target refuses, so that the others go on.
+//! Pauses the partitions whose records the target rejects, so that the others continue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::Task;
 
 impl Task {
-    /// Goes back to the first refused record of each partition, and returns these partitions.
+    /// Goes back to the first rejected record of each partition, and returns these partitions.
     pub(super) fn hold(&mut self, mut refused: &[usize], pause: Duration) -> Vec<JsonMap> {
         let (mut firsts, mut start) = (BTreeMap::new(), 0);
         for span in self.in_flight.iter().flatten() {

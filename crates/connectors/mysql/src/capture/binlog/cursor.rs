@@ -1,8 +1,8 @@
-//! Reads the numbers and strings of the binlog's formats, and never past their end.
+//! A bounds-checked reader for the binlog's numbers and strings.
 
 use std::io::Read;
 
-/// What was read, or what is wrong with the event. The reason follows "the event".
+/// A decoded value, or an error phrased to follow "the event".
 pub(in crate::capture) type Decoded<T> = Result<T, &'static str>;
 
 pub(super) const DAMAGED: &str = "is damaged";
@@ -50,7 +50,7 @@ impl<'a> Cursor<'a> {
         self.take(length)
     }
 
-    /// Reads bytes whose length stands in the `width` bytes before them.
+    /// Reads bytes with a length prefix of `width` bytes.
     pub(super) fn counted(&mut self, width: usize) -> Decoded<&'a [u8]> {
         let length = self.little(width)?;
         self.take(length as usize)

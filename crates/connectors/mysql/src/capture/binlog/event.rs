@@ -1,4 +1,4 @@
-//! Tells the events of both servers apart, and reads those that mark files and transactions.
+//! Classifies MySQL and MariaDB binlog events, and decodes file and transaction markers.
 
 use mysql_async::binlog::events::{Event, GtidEvent};
 
@@ -10,22 +10,22 @@ pub(in crate::capture) struct Query {
     pub(in crate::capture) text: Vec<u8>,
     pub(in crate::capture) database: String,
     pub(in crate::capture) thread: u32,
-    /// Whether it has used something of its session, such as a temporary table.
+    /// Whether the statement used session state, such as a temporary table.
     pub(in crate::capture) is_thread_specific: bool,
     pub(in crate::capture) sql_mode: u64,
-    /// The numbers of the client's collation and of the server's.
+    /// The collation ids of the client and the server.
     pub(in crate::capture) collations: Option<[usize; 2]>,
     /// The session's zone, if the statement has used it.
     pub(in crate::capture) time_zone: Option<String>,
-    /// Whether MySQL has committed a change of its dictionary with it.
+    /// Whether MySQL committed a data dictionary change with the statement.
     pub(in crate::capture) has_xid: bool,
 }
 
-/// The event before each transaction, and before each statement outside of one.
+/// The GTID event that precedes each transaction or standalone statement.
 #[derive(Default)]
 pub(in crate::capture) struct Opening {
     pub(in crate::capture) gtid: Option<Gtid>,
-    /// When the first server committed it.
+    /// The commit time on the originating server.
     pub(in crate::capture) micros: Option<i64>,
     /// Whether it also stands for BEGIN, as in MariaDB.
     pub(in crate::capture) begins: bool,
@@ -47,11 +47,11 @@ pub(in crate::capture) enum Content {
     TableMap,
     Rows,
     Commit,
-    /// The flag says whether it commits too.
+    /// The flag is true for a one-phase commit.
     XaPrepare(bool),
     /// The server says that its binlog lacks changes.
     Incident,
-    /// It is not in the file, or only wraps others, so it does not count.
+    /// A synthetic event that is not in the file, or a wrapper around other events.
     Uncounted,
     Other,
 }
@@ -67,7 +67,7 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
         }
         4 => {
             let (position, name) = (cursor.little(8)?, cursor.0);
-            // The first one comes before the driver knows whether events end with a checksum.
+            // The first rotate event arrives before the driver knows whether there are checksums.
             let is_whole = name.rsplit(|byte| *byte == b'.').next().is_some_and(|it| it.len() >= 6 && it.iter().all(u8::is_ascii_digit));
             Content::Rotate(
                 String::from_utf8_lossy(&name[..name.len().saturating_sub(if is_whole { 0 } else { 4 })]).into_owned(),
@@ -89,7 +89,7 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
         34 => Content::Opening(Opening::default()),
         38 => Content::XaPrepare(cursor.byte()? != 0),
         162 => Content::Opening(mariadb_opening(cursor, header.server_id())?),
-        // A stop, the context of a statement, lists of GTIDs, and what groups of servers tell each other.
+        // Stop, statement context, GTID list and group replication events.
         3 | 5 | 9 | 11 | 13 | 14 | 17 | 28 | 35..=37 | 160 | 161 | 163 | 164 => Content::Other,
         _ if header.flags_raw() & IGNORABLE != 0 => Content::Other,
         _ => return Err("has a type that is not supported"),
@@ -130,7 +130,7 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
     let text = if code == COMPRESSED { cursor.inflate()? } else { cursor.0.to_vec() };
     let mut query =
         Query { text, database, thread, is_thread_specific: false, sql_mode: 0, collations: None, time_zone: None, has_xid: false };
-    // The variables that matter come first, and each has a length of its own.
+    // The relevant status variables come first, and each type has its own length.
     loop {
         match status.byte() {
             Ok(16) => _ = status.take(1)?,

@@ -1,4 +1,4 @@
-//! MySQL's binary JSON, its partial updates, and the text that Debezium makes of it.
+//! Decodes MySQL's binary JSON and its partial updates into Debezium's text form.
 //!
 //! The driver's decoder is not used, because it rounds decimals and cannot apply an update.
 //!
@@ -11,12 +11,12 @@ use ottla_wire::internal::java::number::double;
 use super::cursor::{Cursor, DAMAGED, Decoded};
 use super::numbers;
 
-/// The server stops at 100.
+/// The server's own nesting limit is 100.
 const MAX_DEPTH: usize = 128;
 const MISFIT: &str = "has a partial update of JSON that does not fit the old value";
 
 pub(super) enum Json {
-    /// Its text.
+    /// The scalar's JSON text.
     Scalar(String),
     Array(Vec<Json>),
     /// Shorter keys come first, as on the server.
@@ -94,7 +94,7 @@ impl Json {
             (Json::Array(items), Leg::Index(index)) => items.get_mut(*index),
             (Json::Array(items), Leg::FromEnd(back)) => items.iter_mut().nth_back(*back),
             (Json::Object(members), Leg::Key(key)) => members.iter_mut().find(|(other, _)| other == key).map(|(_, value)| value),
-            // Any other value is an array of itself.
+            // In a JSON path, a non-array value acts as a one-element array.
             (other, Leg::Index(0) | Leg::FromEnd(0)) => Some(other),
             _ => None,
         }
@@ -136,7 +136,7 @@ fn legs(path: &str) -> Option<Vec<Leg>> {
 }
 
 struct Reader {
-    /// The bytes that may still be read. Without it, entries that point to one value would multiply it.
+    /// Bytes left to read. Stops entries that point to one value from inflating the output.
     budget: usize,
 }
 
@@ -151,7 +151,7 @@ impl Reader {
         Ok(bytes)
     }
 
-    /// Reads bytes whose length has seven bits in each byte before them.
+    /// Reads bytes with a varint length prefix.
     fn counted<'a>(&mut self, cursor: &mut Cursor<'a>) -> Decoded<&'a [u8]> {
         let mut length = 0;
         for shift in [0, 7, 14, 21, 28] {
@@ -196,8 +196,8 @@ impl Reader {
     }
 }
 
-/// Where Java would print an exponent, Debezium prints the exact value, whose last digits the
-/// server does not show.
+/// Formats a double. Debezium instead prints the exact value where Java would use an exponent,
+/// including digits that the server does not show.
 fn number(value: f64) -> String {
     let text = double(value);
     match value.abs() {
@@ -207,7 +207,7 @@ fn number(value: f64) -> String {
     }
 }
 
-/// Prints a value that has one of the types of columns.
+/// Formats an opaque value, which has a SQL column type.
 fn opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
     let clock = |micros: i64| {
         let (seconds, fraction) = (micros.abs() / 1_000_000, micros.abs() % 1_000_000);

@@ -1,5 +1,4 @@
-//! The formats of the binlog. The driver frames its events and inflates MySQL's compressed
-//! transactions; nothing here does I/O.
+//! Binlog decoding, without I/O. The driver frames events and inflates MySQL's transactions.
 
 mod cursor;
 mod event;

@@ -28,8 +28,7 @@ pub(super) fn moment(packed: i64) -> Moment {
     Moment { year: (months / 13) as u16, month: (months % 13) as u8, day: (date & 31) as u8, micros: time(packed & ((1 << 41) - 1)) }
 }
 
-/// Returns the digits of a decimal. Each nine of them have four bytes, and a negative number has all
-/// bits inverted.
+/// Decodes a packed decimal: nine digits per four bytes, with all bits inverted if negative.
 pub(super) fn decimal(cursor: &mut Cursor<'_>, precision: usize, scale: usize) -> Decoded<String> {
     const BYTES: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
     let whole = precision.checked_sub(scale).ok_or(DAMAGED)?;

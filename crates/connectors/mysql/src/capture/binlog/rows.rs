@@ -1,4 +1,4 @@
-//! The events that have rows, and the values in them.
+//! Decodes row events and their values.
 //!
 //! The driver's decoder is not used: it lacks MariaDB's compression, and fails on negative times.
 
@@ -9,11 +9,11 @@ use super::json::Json;
 use super::numbers::{self, Moment, micros};
 use super::table_map::{MapColumn, Stored, TableMap};
 
-/// A value as a binlog, a query or a default has it.
+/// A column value from the binlog, a query or a default.
 #[derive(Debug, PartialEq)]
 pub(in crate::capture) enum Cell<'a> {
     Null,
-    /// The bits of any integer, and also of a BIT, a SET or an ENUM. It may have a sign by mistake.
+    /// The bits of an integer, BIT, SET or ENUM. An unsigned value may appear negative.
     Integer(i64),
     Float(f32),
     Double(f64),
@@ -67,13 +67,13 @@ pub(in crate::capture) fn row_bytes<'a>(event_type: u8, event: &'a [u8], map: &T
     if event_type >= 166 { cursor.inflate().map(Cow::Owned) } else { Ok(Cow::Borrowed(cursor.0)) }
 }
 
-/// Reads the images of rows. An update has two for each row.
+/// Reads row images. An update has a before and an after image per row.
 pub(in crate::capture) struct Images<'a> {
     cursor: Cursor<'a>,
     map: &'a TableMap,
     is_partial_update: bool,
     is_second: bool,
-    /// The JSON columns of the last first image, to which partial updates apply.
+    /// The JSON columns of the last before image, to which partial updates apply.
     old_json: Vec<&'a [u8]>,
 }
 
@@ -86,7 +86,6 @@ impl<'a> Images<'a> {
         self.cursor.0.is_empty()
     }
 
-    /// Returns a cell for each column.
     pub(in crate::capture) fn read(&mut self) -> Decoded<Vec<Cell<'a>>> {
         let (columns, is_second) = (&self.map.columns, self.is_second);
         self.is_second = self.is_partial_update && !is_second;

@@ -1,32 +1,31 @@
-//! The event that describes a table before its rows: the types of its columns, and with
-//! `binlog_row_metadata=FULL` their names too.
+//! The table map event: column types, and with `binlog_row_metadata=FULL` column names.
 
 use super::cursor::{Cursor, DAMAGED, Decoded, has_bit};
 
 /// How a column's values are stored in a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::capture) enum Stored {
-    /// Its bytes.
+    /// The width in bytes.
     Integer(u8),
     Float,
     Double,
-    /// Its precision and scale.
+    /// The precision and scale.
     Decimal(u8, u8),
-    /// Its bits.
+    /// The width in bits.
     Bit(u16),
     Year,
     Date,
-    /// The digits after the seconds. The formats before MySQL 5.6 have `None`.
+    /// The fractional-second precision, or `None` for the formats before MySQL 5.6.
     Time(Option<u8>),
     DateTime(Option<u8>),
     Timestamp(Option<u8>),
-    /// The most bytes of a value.
+    /// The maximum length in bytes.
     Char(u16),
     VarChar(u16),
-    /// The bytes of a value.
+    /// The width in bytes.
     Enum(u8),
     Set(u8),
-    /// The bytes of a value's length.
+    /// The width of the length prefix, in bytes.
     Blob(u8),
     Json(u8),
     Geometry(u8),
@@ -39,7 +38,7 @@ pub(in crate::capture) struct MapColumn {
     /// MariaDB's attribute COMPRESSED.
     pub(super) is_compressed: bool,
     pub(in crate::capture) is_optional: bool,
-    /// This and the rest are only known if the map has names.
+    /// This and the following fields require `binlog_row_metadata=FULL`.
     pub(in crate::capture) name: String,
     pub(in crate::capture) is_unsigned: bool,
     pub(in crate::capture) is_point: bool,
@@ -54,7 +53,7 @@ pub(in crate::capture) struct TableMap {
     pub(in crate::capture) primary_key: Vec<usize>,
 }
 
-/// Returns the number by which rows refer to the table.
+/// Returns the table id that row events refer to.
 pub(in crate::capture) fn table_number(event: &[u8]) -> Decoded<u64> {
     Cursor(event).little(6)
 }
@@ -68,7 +67,6 @@ fn names(cursor: &mut Cursor<'_>) -> Decoded<[String; 2]> {
     Ok([name()?, name()?])
 }
 
-/// Returns the names of the database and the table.
 pub(in crate::capture) fn table_name(event: &[u8]) -> Decoded<[String; 2]> {
     names(&mut Cursor(event))
 }

@@ -8,7 +8,7 @@ use super::*;
 use crate::capture::ddl::{Sql, parse};
 use crate::capture::definition::Literal;
 
-/// A statement that begins with `?` is a doubtful one, and one with `!` has made its table.
+/// The prefix `?` marks a CREATE that may have been a no-op, and `!` one that was not.
 fn catalog(statements: &str) -> Catalog {
     let mut catalog = Catalog::default();
     for text in ["CREATE DATABASE d"].into_iter().chain(statements.split(';').map(str::trim)) {

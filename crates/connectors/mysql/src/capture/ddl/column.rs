@@ -5,7 +5,7 @@ use super::literal::literal;
 use super::tokens::{MAXDB, ORACLE, Parsed, REAL_AS_FLOAT, Tokens};
 use crate::capture::definition::{ColumnDefinition, ForeignKey, Kind, Literal, PRIMARY};
 
-/// The spellings of the types. One that begins with another stands before it.
+/// The type names. Longer names come before their prefixes.
 const TYPES: &[(Kind, &str)] = &[
     (Kind::TinyInt, "TINYINT,INT1"),
     (Kind::SmallInt, "SMALLINT,INT2"),
@@ -41,7 +41,7 @@ const TYPES: &[(Kind, &str)] = &[
     (Kind::Inet6, "INET6"),
 ];
 
-/// A column, and what its definition adds to the table.
+/// A parsed column, with the index and foreign key that it declares inline.
 pub(super) struct Declared {
     pub(super) column: ColumnDefinition,
     /// The name of its unique index, which is empty if the server chooses it.
@@ -74,7 +74,7 @@ pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<Declared> {
 }
 
 impl Declared {
-    /// Reads an attribute that matters, if one is next.
+    /// Parses the next column attribute, if it affects events.
     fn attribute(&mut self, tokens: &mut Tokens<'_>) -> Parsed<bool> {
         let column = &mut self.column;
         if tokens.eat("NOT NULL") {

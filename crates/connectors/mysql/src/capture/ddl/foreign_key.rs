@@ -57,7 +57,7 @@ fn columns(tokens: &mut Tokens<'_>) -> Parsed<Vec<String>> {
     tokens.expect_sign(')').map(|()| columns)
 }
 
-/// InnoDB takes SET DEFAULT for RESTRICT.
+/// InnoDB treats SET DEFAULT as RESTRICT.
 fn reaction(tokens: &mut Tokens<'_>) -> Reaction {
     if tokens.eat("CASCADE") {
         return Reaction::Cascade;

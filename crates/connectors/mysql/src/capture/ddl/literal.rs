@@ -4,7 +4,7 @@ use super::tokens::{Token, Tokens};
 use crate::capture::charset::Charset;
 use crate::capture::definition::Literal;
 
-/// NULL gives nothing.
+/// Returns `None` for NULL.
 pub(super) fn literal(tokens: &mut Tokens<'_>) -> Option<Literal> {
     if tokens.eat("NULL") {
         return None;
@@ -51,7 +51,7 @@ fn constant(tokens: &mut Tokens<'_>) -> Option<Literal> {
     }
 }
 
-/// Returns a string before which the name of a character set stands.
+/// Applies a character set introducer, such as `_utf8mb4`, to a string literal.
 fn introduced(string: Literal, charset: &str) -> Literal {
     match (string, Charset::named(charset)) {
         (string, _) if charset == "binary" => string,
@@ -78,7 +78,7 @@ fn string(tokens: &mut Tokens<'_>) -> Option<Literal> {
     }
     let Some(bits) = bits_per_digit else { return text.map(Literal::Text) };
     let bytes = bytes(&text?, bits)?;
-    // MariaDB takes this form for a string even where a number is wanted.
+    // MariaDB treats this form as a string even in a numeric context.
     if tokens.is_mariadb && bits == 4 && !bytes.is_empty() && bytes.iter().all(u8::is_ascii_digit) {
         return String::from_utf8(bytes).ok().map(Literal::Text);
     }
@@ -106,7 +106,7 @@ fn bytes(digits: &str, bits_per_digit: u32) -> Option<Vec<u8>> {
     groups.map(|group| u8::from_str_radix(str::from_utf8(group).ok()?, 1 << bits_per_digit).ok()).collect()
 }
 
-/// MySQL has parentheses around each. MariaDB does without them for one that has no operator.
+/// MySQL parenthesizes every default expression, and MariaDB only those with an operator.
 fn skip_expression(tokens: &mut Tokens<'_>) {
     while tokens.eat_sign('-') || tokens.eat_sign('@') {}
     if tokens.is_any("CASE") || tokens.is_sign('{') {

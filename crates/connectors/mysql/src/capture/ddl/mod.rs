@@ -1,4 +1,4 @@
-//! Reads the statements in a binlog, as far as they change tables.
+//! Parses the binlog's SQL statements, as far as they affect tables.
 //!
 //! The server has accepted each statement, so this parser checks nothing. It skips only what it
 //! knows not to matter. Where it does not understand a definition, it says which table that
@@ -16,7 +16,7 @@ pub(super) use self::table::{Changes, NewColumn, Place};
 pub(super) use self::tokens::Parsed;
 use self::tokens::{STRICT, Token, Tokens};
 
-/// A statement with what its meaning depends on.
+/// A SQL statement, with the session state needed to interpret it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Sql {
     pub(super) text: String,
@@ -35,10 +35,10 @@ pub(super) struct Sql {
     pub(super) is_shown: bool,
 }
 
-/// What a CREATE with IF NOT EXISTS has done. The binlog may have it although it has done nothing.
+/// The effect of a CREATE … IF NOT EXISTS, which may be logged even as a no-op.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// The histories of Debezium and of older releases do not say.
+    /// Not recorded, as in histories written by Debezium or older releases.
     #[default]
     Untold,
     Made,
@@ -48,11 +48,11 @@ pub(super) enum Outcome {
 /// What ALTER TABLE does to a second table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trade {
-    /// It gets the rows of a partition, and gives its own.
+    /// The table swaps its rows with a partition.
     Exchanged,
-    /// It is made of a partition.
+    /// The table is created from a partition.
     Made,
-    /// It becomes a partition.
+    /// The table becomes a partition.
     Absorbed,
 }
 
@@ -65,7 +65,7 @@ impl Sql {
 pub(super) enum Body {
     Changes(Parsed<Box<Changes>>),
     Like(TableId),
-    /// A query gives the columns, and rows that the binlog does not have.
+    /// CREATE TABLE … SELECT, whose rows are not in the binlog.
     Query,
     Sequence,
 }
@@ -103,7 +103,7 @@ pub(super) enum Statement {
     SetCharset(String),
     /// USE, or a statement about a view. It is reported, and changes nothing.
     Remark,
-    /// Rows were changed, and the binlog does not have them. These tables may be concerned.
+    /// A statement-based write without row events. Holds the possibly affected tables.
     Write(Vec<TableId>),
     Savepoint(String),
     RollbackTo(String),
@@ -124,7 +124,7 @@ impl Statement {
         }
     }
 
-    /// Returns whether it is a CREATE that may have found its table or database there.
+    /// Returns whether this is a CREATE … IF NOT EXISTS that may have been a no-op.
     pub(super) fn is_doubtful(&self) -> bool {
         matches!(self, Statement::CreateTable { condition, .. } | Statement::CreateDatabase { condition, .. } if *condition == Some(Outcome::Doubtful))
     }
@@ -138,8 +138,7 @@ impl Statement {
     }
 }
 
-/// Returns the name of a table or a database as a server compares it. `folds` stands for
-/// `lower_case_table_names`.
+/// Normalizes a table or database name. `folds` is `lower_case_table_names`.
 pub(super) fn folded(name: &str, folds: bool) -> String {
     if folds { name.to_lowercase() } else { name.to_owned() }
 }
@@ -158,8 +157,7 @@ pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statemen
     Ok(statement)
 }
 
-/// Returns how many seconds a zone such as `+05:30` is ahead of UTC. A name needs the server's
-/// tables.
+/// Returns the UTC offset in seconds of a zone such as `+05:30`, or `None` for a named one.
 fn zone_seconds(zone: &str) -> Option<i64> {
     let (hours, minutes) = zone.strip_prefix(['+', '-'])?.split_once(':')?;
     let seconds = i64::from(hours.parse::<u8>().ok()?) * 3600 + i64::from(minutes.parse::<u8>().ok()?) * 60;
@@ -180,7 +178,7 @@ impl Parser<'_> {
 
     fn table(&mut self) -> Parsed<TableId> {
         let name = self.tokens.qualified()?;
-        // MariaDB allows a time limit after the name.
+        // MariaDB allows a timeout after the name.
         if self.tokens.eat("WAIT") || self.tokens.is_any("NOWAIT") {
             self.tokens.skip();
         }
@@ -251,7 +249,7 @@ impl Parser<'_> {
         })
     }
 
-    /// Takes every name for a table's, which errs on the safe side.
+    /// Treats every identifier as a table name, which errs on the safe side.
     fn names_before(&mut self, keywords: &str) -> Vec<TableId> {
         let mut tables = Vec::new();
         while self.tokens.peek().is_some() && !self.tokens.is_any(keywords) {
@@ -382,7 +380,7 @@ fn of_index(table: TableId, changes: Parsed<Box<Changes>>) -> Statement {
     Statement::AlterTable { table, changes, new_name: None, partner: None, is_conditional: false }
 }
 
-/// Both words are reserved, and no definition of a column or a partition may have a query.
+/// Looks for reserved query keywords, which no column or partition definition contains.
 fn has_query(mut tokens: Tokens<'_>) -> bool {
     while !tokens.is_any("SELECT TABLE") {
         // A reserved word is a name after a dot.

@@ -11,7 +11,7 @@ const OPTIONS: &str = "ALGORITHM LOCK ENGINE SECONDARY_ENGINE ENGINE_ATTRIBUTE S
     AUTO_INCREMENT AUTOEXTEND_SIZE AVG_ROW_LENGTH MAX_ROWS MIN_ROWS CHECKSUM TABLE_CHECKSUM PAGE_CHECKSUM COMPRESSION ENCRYPTION \
     DELAY_KEY_WRITE INSERT_METHOD KEY_BLOCK_SIZE PACK_KEYS ROW_FORMAT STATS_AUTO_RECALC STATS_PERSISTENT STATS_SAMPLE_PAGES \
     TABLESPACE STORAGE UNION TRANSACTIONAL SEQUENCE";
-/// The clauses by which rows come or go.
+/// The clauses that add or remove rows.
 const MOVING_CLAUSES: &[&str] = &[
     "DROP PARTITION",
     "TRUNCATE PARTITION",
@@ -47,13 +47,13 @@ pub(in crate::capture) struct NewColumn {
 #[derive(Default)]
 pub(in crate::capture) struct Changes {
     pub(in crate::capture) columns: Vec<NewColumn>,
-    /// Each has whether it has IF EXISTS.
+    /// The dropped columns, each with its IF EXISTS flag.
     pub(in crate::capture) dropped: Vec<(String, bool)>,
     pub(in crate::capture) renamed: Vec<(String, String)>,
     pub(in crate::capture) defaults: Vec<(String, Option<Literal>)>,
     /// An index without a name has an empty one.
     pub(in crate::capture) indexes: Vec<Index>,
-    /// Whether one of them has IF NOT EXISTS.
+    /// Whether any added index has IF NOT EXISTS.
     pub(in crate::capture) has_conditional_index: bool,
     pub(in crate::capture) dropped_indexes: Vec<String>,
     pub(in crate::capture) foreign_keys: Vec<ForeignKey>,
@@ -66,11 +66,11 @@ pub(in crate::capture) struct Changes {
     pub(in crate::capture) is_versioned: Option<bool>,
     /// How many seconds the session's zone is ahead of UTC, if that is known.
     pub(in crate::capture) zone: Option<i64>,
-    /// Whether the server would rather fail than cut a value or replace a null.
+    /// Whether strict mode is on, which fails instead of truncating or replacing nulls.
     pub(in crate::capture) is_strict: bool,
-    /// The clause by which whole rows may come or go.
+    /// The clause, if any, that may add or remove whole rows.
     pub(in crate::capture) moves_rows: Option<&'static str>,
-    /// Whether it names an engine whose tables MySQL does not make in a transaction.
+    /// Whether the statement names a storage engine without atomic DDL.
     pub(in crate::capture) has_other_engine: bool,
 }
 
@@ -160,7 +160,7 @@ impl Changes {
             if !tokens.is_sign('(') && !tokens.is_any("USING") {
                 name = tokens.last_name()?;
             } else if is_conditional && name.is_empty() {
-                // MariaDB then asks for the name of the first column.
+                // MariaDB then checks for an index named after the first column.
                 let mut ahead = tokens.clone();
                 name = if ahead.eat_sign('(') { ahead.name()? } else { name };
             }
@@ -188,7 +188,6 @@ impl Changes {
         tokens.expect_sign(')')
     }
 
-    /// Reads an option of the table.
     fn option(&mut self, tokens: &mut Tokens<'_>) -> Parsed<()> {
         if tokens.eat("WITH SYSTEM VERSIONING") {
             self.is_versioned = Some(true);

@@ -1,6 +1,6 @@
-//! Splits a statement into words, names, strings and signs, and walks over them.
+//! The tokenizer for SQL statements.
 
-/// What a parser has found, or what it expected.
+/// A parse result. The error describes what was expected.
 pub(in crate::capture) type Parsed<T> = Result<T, String>;
 
 pub(super) const REAL_AS_FLOAT: u64 = 1;
@@ -21,15 +21,14 @@ pub(super) enum Token<'a> {
     Sign(char),
 }
 
-/// Reads a token at a time, because the beginning of most statements says that the rest is of no use.
+/// A lazy tokenizer, because most statements can be dismissed after their first tokens.
 #[derive(Clone)]
 pub(super) struct Tokens<'a> {
     rest: &'a str,
     sql_mode: u64,
     /// Only MariaDB runs the content of `/*M! … */`.
     pub(super) is_mariadb: bool,
-    /// Whether the server has written the statement. It spells out all that matters in the usual
-    /// way, so any other word may be skipped.
+    /// Whether this is SHOW CREATE output, in which unknown words are safe to skip.
     pub(super) is_shown: bool,
     /// Whether this is within `/*! … */`, whose content the server runs.
     is_in_code_comment: bool,
@@ -126,7 +125,7 @@ impl<'a> Tokens<'a> {
         text
     }
 
-    /// Returns whether the next token is one of the keywords, which have blanks between them.
+    /// Returns whether the next token is one of the space-separated `keywords`.
     pub(super) fn is_any(&self, keywords: &str) -> bool {
         matches!(self.next, Some(Token::Word(word)) if keywords.split(' ').any(|keyword| keyword.eq_ignore_ascii_case(word)))
     }
@@ -135,7 +134,7 @@ impl<'a> Tokens<'a> {
         self.is_any(keywords) && self.take().is_some()
     }
 
-    /// Takes all words of a phrase, or none.
+    /// Consumes `phrase` if all its words come next.
     pub(super) fn eat(&mut self, phrase: &str) -> bool {
         if !self.is_any(phrase) {
             return false;
@@ -160,7 +159,7 @@ impl<'a> Tokens<'a> {
         if self.eat_sign(sign) { Ok(()) } else { Err(format!("{sign} is missing")) }
     }
 
-    /// A string counts too: a character set may be one, and Debezium's history has no `sql_mode`.
+    /// Also accepts a string: charset names may be quoted, and Debezium stores no `sql_mode`.
     pub(super) fn name(&mut self) -> Parsed<String> {
         match self.take() {
             Some(Token::Word(word)) => Ok(word.to_owned()),
@@ -176,8 +175,7 @@ impl<'a> Tokens<'a> {
         Ok(if self.eat_sign('.') { (Some(first), self.name()?) } else { (None, first) })
     }
 
-    /// Reads the name of a column, an index or a constraint. MariaDB and MySQL 5 allow its table
-    /// and database before it.
+    /// Parses a column, index or constraint name, which MariaDB and MySQL 5 let be qualified.
     pub(super) fn last_name(&mut self) -> Parsed<String> {
         let (_, name) = self.qualified()?;
         if self.eat_sign('.') { self.name() } else { Ok(name) }

@@ -1,15 +1,13 @@
 //! Waits until queries see the transactions that the stream has sent.
 //!
-//! A server writes a transaction to the binlog, from where the stream has it, and commits it in the
-//! tables afterwards. With semi-synchronous replication it first waits for a replica. A replica of
-//! its own does the same with what it applies. The end of that shows in one of these ways:
+//! A server writes a transaction to the binlog before it commits it in the tables, and with
+//! semi-synchronous replication waits in between. So does a replica. To detect the commit:
 //!
-//! - MariaDB tells the place in the binlog up to which all is committed.
+//! - MariaDB reports the binlog position up to which everything is committed.
 //! - MySQL adds a GTID to `gtid_executed` after the commit.
-//! - Without GTIDs, MySQL counts the transactions from their place in the binlog to their commit.
-//!   One moment without any is enough.
-//! - A busy server may have no such moment. But a transaction keeps its rows locked until its
-//!   commit, so a query that gets shared locks has no row that is older than the stream.
+//! - Without GTIDs, MySQL counts logged but uncommitted transactions. Seeing zero once suffices.
+//! - A busy server may never reach zero. But a transaction holds its row locks until it commits, so
+//!   a query with shared locks sees no row older than the stream.
 
 use std::time::{Duration, Instant};
 
@@ -21,14 +19,14 @@ use crate::capture::server::{Facts, Server};
 
 /// After this time the reader fails with the reason, and begins again.
 const LIMIT: Duration = Duration::from_secs(10);
-/// How long it looks for a moment without a commit before it takes locks.
+/// How long to wait for a moment without pending commits before using locks.
 const QUIET_LIMIT: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proof {
     /// Each query from now on sees all that the stream had sent.
     Visible,
-    /// Only a query with locks is sure to.
+    /// Only a locking query is guaranteed to see all streamed changes.
     NeedsLocks,
 }
 
@@ -36,8 +34,7 @@ pub(super) enum Proof {
 pub(super) async fn wait(server: &mut Server, facts: &Facts, sent: Option<GtidSet>) -> Result<Proof> {
     let (began, sent) = (Instant::now(), sent.filter(|_| facts.has_gtids));
     let end = if facts.is_mariadb { Some(server.end(facts).await?.place()) } else { None };
-    // Before MySQL 8, a query cannot take locks without waiting for them, and so could cause a
-    // deadlock.
+    // Before MySQL 8 there is no NOWAIT, so a locking query could deadlock.
     let may_lock = end.is_none() && sent.is_none() && server.connection().server_version() >= (8, 0, 1);
     loop {
         let is_visible = match (end, &sent) {

@@ -1,5 +1,5 @@
-//! The part of incremental snapshots for MySQL and MariaDB: the stream's side is here, the
-//! `queries` run beside it, and `commits` waits for what they have to see.
+//! Incremental snapshots for MySQL and MariaDB. This file is the stream side, `queries` reads
+//! chunks concurrently, and `commits` waits until streamed changes are visible.
 
 mod commits;
 mod queries;
@@ -32,7 +32,6 @@ pub(super) struct Incremental {
     facts: Arc<Facts>,
 }
 
-/// How far the stream is.
 #[derive(Clone, Copy)]
 pub(super) struct Progress<'a> {
     pub(super) offset: &'a Offset,
@@ -43,7 +42,7 @@ pub(super) struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    /// A server does not say how far it has come while it skips the transactions that a reader has.
+    /// The server reports no position while it skips transactions that the reader already has.
     fn has_passed(&self, mark: &Offset) -> bool {
         let has_gtids = || mark.gtids.as_ref().zip(self.offset.gtids.as_ref()).is_some_and(|(all, read)| all.is_within(read));
         self.place.is_some_and(|place| place >= mark.place()) || self.is_seeking && has_gtids()
@@ -112,7 +111,7 @@ impl Log for Stream<'_> {
     }
 
     fn convert(&mut self, id: &TableId, present: Arc<TableDefinition>, columns: &[usize], rows: Vec<Vec<Raw>>) -> Result<Converted> {
-        // The history knows what the server forgets, such as a BOOLEAN, and the stream goes by it.
+        // Prefer the history, as the stream does: it keeps details such as BOOLEAN.
         let known = self.catalog.table(id).ok().filter(|known| {
             known.columns.len() == present.columns.len() && known.columns.iter().zip(&present.columns).all(|(one, other)| agree(one, other))
         });

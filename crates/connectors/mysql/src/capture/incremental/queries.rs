@@ -17,7 +17,7 @@ use crate::capture::schemas::defined;
 use crate::capture::server::{Facts, Server, quoted};
 use crate::connection::{quote, within};
 
-/// How the server ends the error of a query that does not wait for a lock.
+/// The suffix of the server's error for a NOWAIT query that hit a lock.
 const LOCKED: &str = "(error 3572)";
 
 pub(super) struct Queries {
@@ -30,11 +30,11 @@ pub(super) struct Queries {
     proof: Proof,
 }
 
-/// How a column's value becomes a part of a [`Key`], and SQL again that compares as ORDER BY does.
+/// How a column value is encoded in a [`Key`], so that it compares in SQL as ORDER BY does.
 #[derive(Clone, Copy)]
 enum Form {
     Number,
-    /// An ENUM or a SET is sorted by its number, and compared with a text by its label.
+    /// An ENUM or a SET is sorted by its number, and compared with a string by its label.
     Ordinal,
     Double,
     Text,
@@ -81,7 +81,7 @@ fn key_of(values: &[Raw]) -> Key {
     values.iter().map(text).collect()
 }
 
-/// A key comes from an offset, which a user can write.
+/// Validates the key value, because it comes from an offset that users can edit.
 fn literal(column: &ColumnDefinition, text: &str) -> Result<String> {
     let (form, has_only) = (Form::of(column)?, |others: &str| text.chars().all(|it| it.is_ascii_hexdigit() || others.contains(it)));
     match (form, &column.charset) {
@@ -146,7 +146,7 @@ impl Queries {
         let mut conditions = vec!["TRUE".to_owned()];
         conditions.extend(scan.after.map(|key| comparison(&self.table, scan.order, key, [">", ">"])).transpose()?);
         conditions.extend(scan.last.map(|key| comparison(&self.table, scan.order, key, ["<", "<="])).transpose()?);
-        // The line ends, as a comment in the condition must.
+        // The newline terminates any comment in the condition.
         conditions.extend(scan.condition.map(|condition| format!("({condition}\n)")));
         let order = if scan.order.is_empty() { String::new() } else { format!("ORDER BY {}", self.names(scan.order, "").join(", ")) };
         // A query that never waits is in no deadlock, so it cannot make a writer fail.
@@ -155,7 +155,7 @@ impl Queries {
         Ok(format!("SELECT {columns} FROM {} WHERE {} {order} LIMIT {} {locks}", self.from, conditions.join(" AND "), scan.limit))
     }
 
-    /// A prepared statement has no second one in it, and returns all digits of a FLOAT.
+    /// Uses a prepared statement, which prevents stacked queries and keeps FLOAT precision.
     async fn fetch(&mut self, sql: String) -> Result<Piece<Vec<Raw>>> {
         let (server, mut piece) = (self.server().await?, Piece::default());
         let limit = server.timeout;
@@ -221,7 +221,7 @@ impl Reader for Queries {
             is_required: !column.is_optional,
             is_unique: table.indexes.iter().any(|it| it.is_unique && matches!(&it.columns[..], [only] if same_name(only, &column.name))),
         };
-        // The stream has each migration, so there is no need for a stamp.
+        // The binlog has every schema change, so no version stamp is needed.
         let definition = Definition {
             columns: table.columns.iter().map(column).collect(),
             key: table.key(),

@@ -1,7 +1,6 @@
-//! Asks the server for the definitions that the history lacks, and checks those that it has.
+//! Fetches the table definitions that the history lacks from the server, and verifies the rest.
 //!
-//! Invariant: the server's definition counts for a place only if no statement between that place
-//! and the end of the binlog changes it.
+//! Invariant: the server's definition is used at a position only if no later DDL changes it.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -21,21 +20,21 @@ use crate::capture::dump::{Changed, Start};
 use crate::capture::offset::Offset;
 use crate::capture::server::Server;
 
-/// The checks of tables that were opened again get this much time at once, and then a tenth of all.
+/// The burst time budget for rechecking reopened tables. After it they get 10 % of the time.
 const ALLOWANCE: Duration = Duration::from_secs(2);
-/// How long those checks wait after the server has refused a connection.
+/// The backoff for those rechecks after the server rejects a connection.
 const PAUSE: Duration = Duration::from_secs(30);
 
 pub(super) struct Questions {
-    /// Behind this place, the catalog has every name that is followed and that the user may see.
+    /// After this position, the catalog has every tracked name that the user can see.
     complete_from: (u64, u64),
-    /// The tables of which the server has nothing to tell until a statement about them has passed.
+    /// The tables not worth querying again until a DDL statement affects them.
     settled: HashSet<TableId>,
-    /// The number that each table's rows last had.
+    /// The last table map id of each table.
     numbers: HashMap<TableId, u64>,
-    /// The tables whose number has changed, as it does after an ALTER that the binlog lacks.
+    /// The tables whose id has changed, as happens after an unlogged ALTER.
     suspects: BTreeSet<TableId>,
-    /// When the checks so far will have been paid for.
+    /// When the time budget used by past checks is replenished.
     paid_at: Instant,
 }
 
@@ -81,7 +80,7 @@ impl Schemas {
         self.compare(server, start, databases, tables, settings.snapshot_mode() == "recovery", events).await
     }
 
-    /// Asks for those of the tables that the server may still have something to tell of.
+    /// Fetches the definitions of those tables that are not `settled`.
     pub(in crate::capture) async fn ask(&mut self, mut tables: Vec<TableId>, place: &Offset, events: &Events) -> Result<()> {
         tables.retain(|table| !self.questions.settled.contains(table));
         if tables.is_empty() {
@@ -93,8 +92,7 @@ impl Schemas {
         Ok(())
     }
 
-    /// Returns the foreign keys that reach captured tables. It first asks for the unknown tables
-    /// among those and their parents.
+    /// Returns the foreign keys that reach captured tables, after fetching unknown definitions.
     pub(in crate::capture) async fn cascades(&mut self, place: &Offset, events: &Events) -> Result<Cascades> {
         let (settings, has_all_keys) = (self.settings.clone(), self.facts.is_mariadb || self.facts.is_at_least(9));
         loop {
@@ -112,19 +110,19 @@ impl Schemas {
         }
     }
 
-    /// A statement that was not read has kept the server from telling of any table.
+    /// Called after an unparseable statement, which had blocked the lookups of all tables.
     pub(in crate::capture) fn skipped_statement(&mut self) {
         self.questions.settled.clear();
     }
 
-    /// Takes note of the number that a table's rows have.
+    /// Records a table's table map id.
     pub(in crate::capture) fn saw_number(&mut self, table: &TableId, number: u64) {
         if self.questions.numbers.insert(table.clone(), number) != Some(number) {
             self.questions.suspects.insert(table.clone());
         }
     }
 
-    /// Checks the tables whose numbers have changed, if there is time. Returns whether it has.
+    /// Rechecks the tables whose ids changed, if the budget allows. Returns whether it did.
     pub(in crate::capture) async fn check_suspects(&mut self, place: &Offset, events: &Events) -> Result<bool> {
         if self.questions.suspects.is_empty() || self.questions.paid_at > Instant::now() + ALLOWANCE * 10 {
             return Ok(false);
@@ -136,9 +134,9 @@ impl Schemas {
         }
         let mut server = match Server::connect(&self.settings).await {
             Ok(server) => server,
-            // A server without a free connection still sends its binlog, and would not take a new reader.
+            // Do not fail: a server out of connections keeps streaming, but accepts no new reader.
             Err(error) => {
-                self.settings.context.warn(&format!("the check of the tables' definitions is put off: {error}"));
+                self.settings.context.warn(&format!("the check of table definitions is postponed: {error}"));
                 (self.questions.suspects, self.questions.paid_at) = (suspects, Instant::now() + ALLOWANCE * 10 + PAUSE);
                 return Ok(false);
             }
@@ -149,9 +147,9 @@ impl Schemas {
         Ok(true)
     }
 
-    /// Finds out what a CREATE has done that may have found its table or database there. The
-    /// catalog then has the server's definition, or else the statement's if nothing can have been
-    /// there. Returns the statement as a certain one in the second case.
+    /// Determines whether a CREATE … IF NOT EXISTS was a no-op. The catalog gets the server's
+    /// definition, or the statement's if nothing can have existed. In the latter case it returns
+    /// the statement, marked as effective.
     pub(in crate::capture) async fn settle(
         &mut self,
         place: &Offset,
@@ -242,7 +240,7 @@ impl Schemas {
             Err(reason) if reason == MISREAD && !has_names => return Some(Reason::Misread(vec![None])),
             Err(_) => return Some(Reason::Unknown),
             Ok(known) if recovers => return (*known != *present).then_some(Reason::Unknown),
-            // Another number of columns, or another type, shows when rows come.
+            // A different column count or type is detected when rows arrive.
             Ok(known) if has_names || known.columns.len() != present.columns.len() => return None,
             Ok(known) => known,
         };

@@ -19,8 +19,7 @@ use crate::capture::reader::malformed;
 use crate::capture::session::Session;
 
 const KEPT: usize = 16_384;
-/// No running transaction is so far beyond the last one that has ended. Such an id is an old one,
-/// and the counter has gone half around since.
+/// No running transaction is this far past the last completed one. Such an id has wrapped around.
 const AHEAD: u32 = 1 << 24;
 /// After this time the reader fails with the reason, and begins again.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -28,9 +27,9 @@ const LIMIT: Duration = Duration::from_secs(10);
 pub(super) struct Commits(Mutex<Sent>);
 
 struct Sent {
-    /// Those that no reader has found visible yet.
+    /// The sent transaction ids not yet known to be visible.
     recent: VecDeque<u32>,
-    /// All that are sent and not in `recent` are visible, or precede this id.
+    /// Every sent id that is not in `recent` is visible or precedes this id.
     horizon: u32,
 }
 
@@ -39,7 +38,7 @@ fn precedes(one: u32, other: u32) -> bool {
     (one.wrapping_sub(other) as i32) < 0
 }
 
-/// What `txid_current_snapshot` returns.
+/// A parsed `txid_current_snapshot`.
 struct Visible {
     xmin: u32,
     xmax: u32,
@@ -65,7 +64,7 @@ impl Visible {
 
 impl Commits {
     pub(super) async fn new(session: &mut Session) -> Result<Commits> {
-        // An age counts from the next id. Asking for that id itself would be a write.
+        // `age` counts from the next transaction id. Requesting that id would be a write.
         let query = "SELECT low + age(low::text::xid) FROM mod(txid_snapshot_xmax(txid_current_snapshot()), 4294967296) low";
         let horizon = session.query_one(query).await?.number(0) as u32;
         Ok(Commits(Mutex::new(Sent { recent: VecDeque::new(), horizon })))
@@ -88,8 +87,7 @@ impl Commits {
         (sent.recent.iter().copied().collect(), sent.horizon)
     }
 
-    /// Returns when queries see all that was sent of some tables before this call. `tables` is a
-    /// query for their oids.
+    /// Waits until queries see all changes sent so far. `tables` is a query for the table OIDs.
     pub(super) async fn wait(&self, session: &mut Session, tables: &str) -> Result<()> {
         let (began, mut visible) = (Instant::now(), Visible::now(session).await?);
         let (mut hidden, horizon) = self.doubtful(&visible);

@@ -1,5 +1,5 @@
-//! PostgreSQL's part of incremental snapshots: the stream's side is here, the `queries` run beside
-//! it, and `commits` tells them what they have to see.
+//! Incremental snapshots for PostgreSQL. This file is the stream side, `queries` reads chunks
+//! concurrently, and `commits` waits until streamed changes are visible.
 
 mod commits;
 mod queries;
@@ -27,7 +27,7 @@ use super::tables::{Captured, Provenance};
 const IDLE_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) struct Incremental {
-    /// A stream that only precedes a full snapshot has none.
+    /// `None` for a stream that only catches up before a full snapshot.
     chunks: Option<Chunks<Queries>>,
     settings: Arc<Settings>,
     commits: Arc<Commits>,
@@ -35,14 +35,13 @@ pub(super) struct Incremental {
 }
 
 impl Incremental {
-    /// It must follow the opening of the slot, which no earlier task can read then.
+    /// Call this after opening the slot, when no earlier task can be reading it.
     pub(super) async fn new(snapshots: Option<Snapshots>, settings: &Settings, session: &mut Session) -> Result<Incremental> {
         let commits = Arc::new(Commits::new(session).await?);
         Ok(Incremental { chunks: snapshots.map(Chunks::new), settings: Arc::new(settings.clone()), commits, last_xid: None })
     }
 
-    /// Follows each message. Returns whether the stream should stop reading for
-    /// [`Incremental::step`].
+    /// Called after each message. Returns whether to pause reading for [`Incremental::step`].
     pub(super) fn has_turn(&mut self, changes: &Changes) -> bool {
         if let Some(xid) = changes.xid() {
             if self.last_xid.replace(xid) != Some(xid) {
@@ -110,7 +109,7 @@ impl Log for Stream<'_> {
         let (database, micros) = (self.settings.database().to_owned(), now_nanos() / 1000);
         let provenance = Provenance { database, micros, last_commit: Some(position.commit), ..Provenance::default() };
         let mut source = provenance.source(events, Some(id), position.commit, Snapshot::Incremental);
-        // As in Debezium, only `sequence` has the place.
+        // As in Debezium, only `sequence` has the LSN.
         if let (Some(place), Value::Struct(fields)) = (events.source_schema().index_of("lsn"), &mut source) {
             fields.values_mut()[place] = Value::Null;
         }

@@ -33,10 +33,10 @@ pub(super) struct Queries {
     settings: Arc<Settings>,
     commits: Arc<Commits>,
     session: Option<Session>,
-    /// The open table after FROM, and the quoted name and the type of each column.
+    /// The FROM clause of the open table. `columns` has each column's quoted name and type.
     from: String,
     columns: Vec<(String, String)>,
-    /// The publication's condition for its rows.
+    /// The publication's row filter.
     filter: String,
     /// The answer to [`SEEN`] after the chunk's query had taken its snapshot.
     seen: Option<Row>,
@@ -85,7 +85,7 @@ impl Queries {
         let mut conditions = vec![format!("({})", self.filter)];
         conditions.extend(scan.after.map(|key| self.comparison(scan.order, ">", key)));
         conditions.extend(scan.last.map(|key| self.comparison(scan.order, "<=", key)));
-        // The line ends, as a comment in the condition must.
+        // The newline terminates any comment in the condition.
         conditions.extend(scan.condition.map(|condition| format!("({condition}\n)")));
         let order = if scan.order.is_empty() { String::new() } else { format!("ORDER BY {}", self.list(scan.order, "")) };
         let columns = self.list(&selected(scan), "");
@@ -97,7 +97,7 @@ impl Queries {
         Ok(!self.session().await?.query(&query).await?.is_empty())
     }
 
-    /// Returns a place after the commits in `seen`. The stream gets only what is flushed, and a
+    /// Returns an LSN after the commits in `seen`. The stream gets only what is flushed, and a
     /// server need not ever flush more than its commits. An asynchronous one is visible before
     /// that, and is flushed within three times `wal_writer_delay`.
     async fn flushed(&mut self, seen: &Row) -> Result<Lsn> {
@@ -118,12 +118,11 @@ fn selected(scan: &Scan<'_>) -> Vec<usize> {
     scan.columns.iter().chain(scan.order.iter().filter(|column| !scan.columns.contains(column))).copied().collect()
 }
 
-/// Runs a statement in the extended protocol, in which the user's condition cannot add a second
-/// one.
+/// Uses the extended protocol, so that the user's condition cannot add a second statement.
 async fn run_alone(session: &mut Session, statement: &str) -> Result<()> {
     let write = |out: &mut BytesMut| {
         frontend::parse("", statement, [], out)?;
-        // It binds nothing to the unnamed portal.
+        // A Bind message for the unnamed portal, without parameters.
         out.extend_from_slice(b"B\0\0\0\x0c\0\0\0\0\0\0\0\0");
         frontend::execute("", 0, out)?;
         frontend::sync(out);
@@ -232,8 +231,7 @@ impl Reader for Queries {
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<Piece<BytesMut>> {
         let (select, columns, mut piece) = (self.select(scan), selected(scan), Piece::<BytesMut>::default());
         let session = self.session().await?;
-        // A cursor has its snapshot before it reads. Reading may add to the log what is not
-        // flushed.
+        // A cursor takes its snapshot before reading, which may itself write unflushed WAL.
         run_alone(session, &format!("DECLARE chunk NO SCROLL CURSOR FOR {select}")).await?;
         let seen = session.query_one(SEEN).await?;
         session.begin("FETCH ALL FROM chunk").await?;
