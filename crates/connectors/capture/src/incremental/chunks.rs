@@ -342,7 +342,7 @@ impl<R: Reader> Chunks<R> {
 
     fn stands_still(&self, log: &mut impl Log<Reader = R>, now: Instant, reason: &str) {
         if let Some(turn) = self.turn.as_ref().filter(|turn| now.saturating_duration_since(turn.last_progress) >= PATIENCE) {
-            log.events().warn_once(&format!("the snapshot of {} is stalled: {reason}", turn.table));
+            log.events().warn_once(&format!("the snapshot of {} stands still: {reason}", turn.table));
         }
     }
 
