@@ -1,4 +1,4 @@
-//! Lists the page's files, so that the executable has all that are in `assets`.
+//! Lists the files in `assets`, so that they are embedded in the executable.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! One connector neither uses up its worker, nor holds up its stop, nor ends it for ever.
+//! Tests that one connector cannot exhaust its worker, block its shutdown or crash-loop it.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -105,7 +105,7 @@ fn no_error_of_a_sink_repeats_a_password_of_its_config() {
     assert!(stage.trace().contains("got [hidden], or [hidden]"), "{}", stage.trace());
 }
 
-/// A source whose task does the `harm` of its config while the file `armed` exists.
+/// A source whose task injects the fault in its `harm` config while the file `armed` exists.
 struct Harmful(String);
 
 impl Connector for Harmful {}
@@ -131,7 +131,7 @@ impl SourceTask for Harmful {
             }
         };
         match self.0.as_str() {
-            // It is at work nearly always, and so whenever the process ends.
+            // The harmless task is almost always in `poll`, and so also when the process dies.
             "none" => std::thread::sleep(std::time::Duration::from_millis(20)),
             _ if !Path::new("armed").exists() => {}
             "abort" => std::process::abort(),
@@ -151,7 +151,7 @@ impl SourceTask for Harmful {
 
 const ARGUMENTS: &str = "OTTLA_TEST_WORKER";
 
-/// A worker with that source, which is this program running one of its tests again.
+/// A worker with the faulty source, run by re-executing this test binary.
 struct OwnWorker {
     process: Process,
     url: String,
@@ -193,7 +193,7 @@ impl OwnWorker {
     }
 }
 
-/// Lets a connector end its worker twice, by `end`, beside one that is innocent.
+/// Crashes the worker twice through `end`, and checks that only the faulty connector is blamed.
 #[cfg(target_os = "linux")]
 fn is_set_aside_for(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path, usize)) {
     OwnWorker::run_if_asked();

@@ -74,7 +74,7 @@ fn kafkas_launchers_take_kafkas_command_lines() {
 #[test]
 fn what_has_piled_up_follows_the_file_with_which_a_worker_starts() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
-    // A worker applies its files in turn, and this one takes its validation a second.
+    // Config files are applied in order, and validating this one takes a second.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let slow = json!({
         "name": "slow", "connector.class": "MirrorSourceConnector", "source.cluster.alias": "A", "topics": "none",
@@ -235,7 +235,7 @@ fn dead_letters_are_listed_by_cause_and_sent_again_once() {
     assert_eq!(output_of(&mut on_a("resend", &["--dry-run"])), "Would send 3 to in.\n");
     assert_refused(&mut on_a("resend", &[]), "--yes");
 
-    // They fail again, and return to the queue once.
+    // The records fail again, and return to the dead-letter queue once.
     assert_eq!(output_of(&mut on_a("resend", &["--yes"])), "Sent 3 to in.\n");
     broker.consume("dead", 9);
     // The offsets of a transaction show a moment after its commit.

@@ -1,4 +1,4 @@
-//! The sink into a directory.
+//! Tests of the directory sink.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Workers in a group: how they share connectors, and what happens when one of them goes.
+//! Tests of distributed workers: task assignment and failover.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -42,7 +42,7 @@ impl Sources {
         self.lines.extend(lines);
     }
 
-    /// Appends a line. A record that was repeated before it would stand in its place.
+    /// Appends a sentinel line, whose position reveals any duplicate before it.
     fn assert_each_line_arrives_once(&mut self, broker: &Broker) {
         self.append(1);
         for name in NAMES {
@@ -85,7 +85,7 @@ fn an_exactly_once_source_repeats_nothing_after_a_zombie_or_a_kill() {
     let (first, mut second) = (Worker::distributed(&broker, &exactly_once), Worker::distributed(&broker, &exactly_once));
     let mut sources = Sources::create(&second);
     wait_for_tasks_on(&[&first, &second]);
-    // The zombie is the leader. It wakes with a task that has these lines still before it.
+    // The zombie is the leader. When it resumes, its task has not read these lines yet.
     sources.append(1000);
     first.process.signal(Signal::STOP);
     sources.append(1000);

@@ -16,12 +16,11 @@ pub(crate) const STRINGS: &str = "org.apache.kafka.connect.storage.StringConvert
 
 pub(crate) struct Broker {
     pub(crate) process: Process,
-    /// Such as `127.0.0.1:40123`.
     pub(crate) address: String,
 }
 
 impl Broker {
-    /// Starts a broker whose groups begin at once, and may have short sessions.
+    /// Starts a broker with no initial rebalance delay, which allows short session timeouts.
     pub(crate) fn start() -> Broker {
         Broker::with(&[])
     }
@@ -56,23 +55,21 @@ impl Broker {
 /// A running `ottla connect`. A test that fails shows its log.
 pub(crate) struct Worker {
     pub(crate) process: Process,
-    /// Such as `http://127.0.0.1:40123`. Each start has another port.
+    /// The REST URL. The port changes with each start.
     pub(crate) url: String,
     dir: TempDir,
 }
 
 impl Worker {
-    /// Starts a worker that forgets its connectors, but not their offsets, when it ends.
-    /// `properties` are `KEY=VALUE`, and replace the defaults: strings as keys and values, and
-    /// offsets that are stored ten times a second.
+    /// Starts a standalone worker. `properties` (`KEY=VALUE`) override the defaults, which are
+    /// string converters and an offset flush every 100 ms.
     pub(crate) fn standalone(broker: &Broker, properties: &[&str]) -> Worker {
         let dir = tempfile::tempdir().expect("a directory");
         let offsets = format!("offset.storage.file.filename={}", dir.path().join("offsets").display());
         Worker::start(broker, dir, &[&[offsets.as_str()], properties].concat())
     }
 
-    /// Starts a worker that joins the others of this broker. Its topics are `connect-configs`,
-    /// `connect-offsets` and `connect-status`.
+    /// Starts a distributed worker on the topics `connect-{configs,offsets,status}`.
     pub(crate) fn distributed(broker: &Broker, properties: &[&str]) -> Worker {
         let quick = [
             "group.id=connect",
@@ -136,12 +133,10 @@ impl Worker {
         self.ask("GET", path, None)
     }
 
-    /// Creates or changes a connector.
     pub(crate) fn put(&self, name: &str, config: &Value) {
         self.ask("PUT", &format!("/connectors/{name}/config"), Some(config));
     }
 
-    /// Waits until the status of a connector meets a condition, and returns that status.
     pub(crate) fn wait_for_status(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Value {
         let began = Instant::now();
         eventually(name, || {
@@ -151,7 +146,7 @@ impl Worker {
         })
     }
 
-    /// Waits until a connector has so many tasks, and it and all of them are in a state.
+    /// Waits until the connector and all of its `tasks` tasks are in `state`.
     pub(crate) fn wait_for_state(&self, name: &str, state: &str, tasks: usize) -> Value {
         let has_tasks = |all: &Vec<Value>| all.len() == tasks && all.iter().all(|task| task["state"] == state);
         self.wait_for_status(name, |status| status["connector"]["state"] == state && status["tasks"].as_array().is_some_and(has_tasks))

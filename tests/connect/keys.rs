@@ -1,4 +1,4 @@
-//! Configs and variables as people have them for Java: old names, idle keys, and the advice on them.
+//! Tests of Java configs and variables: deprecated names, ignored keys and their migration hints.
 
 use serde_json::{Map, Value, json};
 use test_support::process::Process;
@@ -32,7 +32,7 @@ impl Validation {
         items(&self.info(key)["value"]["errors"]).iter().filter_map(Value::as_str).collect()
     }
 
-    /// Returns each warning after its key.
+    /// Returns (key, warning) pairs.
     fn warnings(&self) -> Vec<(&str, &str)> {
         let values = items(&self.0["configs"]).iter().map(|info| &info["value"]);
         values
@@ -50,7 +50,7 @@ fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Does what a message about a key says, and returns the settings that this has added.
+/// Applies the fix that a message suggests for a key, and returns the added settings.
 fn follow(config: &mut Config, prefix: &str, key: &str, message: &str) -> Config {
     let value = config.remove(key).expect("the message is about a key of the config");
     let after = |words: &str| message.split_once(words).map(|(_, rest)| rest.trim_end_matches('.').replace(", and set", ""));

@@ -94,7 +94,7 @@ fn each_stage_that_replaces_a_null_names_the_key_that_keeps_it() {
     assert!(!refusal.status.success() && String::from_utf8_lossy(&refusal.stderr).contains("cannot read a table again"));
 }
 
-/// Starts the scripted source, and returns what its task got.
+/// Starts the scripted source, and returns its task's context.
 fn source(stage: &Stage) -> Context {
     stage.create(json!({"pin": "hunter2-hunter2"}));
     eventually("the task has started", || stage.script().context.take())

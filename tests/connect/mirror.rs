@@ -19,7 +19,7 @@ const QUICK: &str = "clusters=A,B\nA->B.enabled=true\nsync.group.offsets.enabled
                      B.heartbeat.interval.ms=100";
 const IDENTITY: &str = "replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
 
-/// Two clusters, and the file of a flow between them. A test that fails shows the log.
+/// Two clusters and a MirrorMaker config file. A failing test prints the log.
 struct Mirror {
     a: Broker,
     b: Broker,
@@ -120,7 +120,7 @@ fn committed(broker: &Broker, group: &str) -> Option<i64> {
     text.lines().find(|line| line.starts_with(group))?.split_whitespace().nth(3)?.parse().ok()
 }
 
-/// Returns the sum of the ends of a topic's partitions.
+/// Returns the sum of a topic's end offsets.
 fn total(broker: &Broker, topic: &str) -> i64 {
     let ends = broker.tool(&["get-offsets", "--topic", topic]);
     ends.lines().filter_map(|line| line.rsplit(':').next()?.parse::<i64>().ok()).sum()
@@ -158,7 +158,7 @@ fn topics_and_groups_follow_the_source() {
     for (group, offset) in groups {
         eventually(group, || (committed(b, group) == Some(offset)).then_some(()));
     }
-    // A group that is further in the target stays there.
+    // A group that is already ahead in the target is not rewound.
     commit(b, "early", "A.t", 900);
     commit(a, "early", "t", 300);
     commit(a, "late", "t", 1960);
@@ -178,7 +178,7 @@ fn topics_and_groups_follow_the_source() {
 
 #[test]
 fn exactly_once_survives_a_kill_and_leaves_out_aborted_records() {
-    // Only a kill needs so short a session. With it, a busy machine restarts the tasks.
+    // Use this short session timeout only for the kill: under load it causes task restarts.
     let mirror = Mirror::new(&[
         "B.session.timeout.ms=2000",
         "B.exactly.once.source.support=enabled",
@@ -253,8 +253,7 @@ fn lost_records_and_a_topic_that_was_made_again_are_in_the_status() {
     });
     says("deleted the offsets 5 to 7 of t-0 before they were copied");
     assert_eq!(b.consume("A.t", 7)[5..], numbers(8..10));
-    // The new topic is longer than the old one, so the stored offset alone would pass for a valid
-    // one.
+    // The new topic is longer than the old one, so the stored offset still looks valid.
     while_stopped(&|| make_again(100..120));
     says("the topic t was deleted and made again");
     assert_eq!(b.consume("A.t", 27)[7..], numbers(100..120));
@@ -281,7 +280,7 @@ fn a_flow_that_begins_at_the_end_moves_no_group_past_earlier_copies() {
         produce(a, "t", 100..101);
         (total(b, "A.t") > 100).then_some(())
     });
-    // A round commits for its groups in the order of their names.
+    // Each sync round commits its groups in name order.
     commit(a, "current", "t", total(a, "t"));
     eventually("the new copy has a sync", || committed(b, "current").filter(|offset| *offset > 100));
     assert_eq!(committed(b, "behind"), Some(20));
@@ -356,7 +355,7 @@ fn a_flow_that_would_feed_itself_is_refused() {
 
 #[test]
 fn it_ends_only_if_all_its_sources_refuse_their_logins() {
-    // A's port takes no login, so it refuses this one.
+    // A's listener has no SASL, so authentication fails.
     let login = "A.security.protocol=SASL_PLAINTEXT\nA.sasl.mechanism=PLAIN\n\
                  A.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"u\" password=\"hunter2\";";
     let mirror = Mirror::new(&[login]);
@@ -460,7 +459,7 @@ fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
     let mirror = Mirror::new(&["metrics.listener=127.0.0.1:0"]);
     let (a, b) = (&mirror.a, &mirror.b);
     a.tool(&["topics", "--create", "--topic", "t"]);
-    // No sync fits.
+    // Make the topic too small for any offset sync record.
     a.tool(&["topics", "--create", "--topic", "mm2-offset-syncs.B.internal", "--config", "max.message.bytes=70"]);
     commit(a, "readers", "t", 0);
     let _process = mirror.start();

@@ -1,5 +1,4 @@
-//! Records that a sink could lose in silence: by retention, or in a dead letter queue that does not
-//! suit them.
+//! Tests that sinks do not silently lose records to retention or an unsuitable dead-letter queue.
 
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use serde_json::{Value, json};

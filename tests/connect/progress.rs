@@ -1,4 +1,4 @@
-//! The numbers that show a task whose work has stopped.
+//! Tests of the lag and progress metrics that reveal a stalled task.
 
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::connect::ConnectError;

@@ -1,4 +1,4 @@
-//! Sources whose records the brokers refuse for one topic, and take for the others.
+//! Tests of sources whose records the brokers reject for only one of their topics.
 
 use std::io::Write;
 

@@ -1,4 +1,4 @@
-//! The REST API: whom it admits, what it hides, and what it forwards.
+//! Tests of the REST API's authentication, redaction and request forwarding.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -44,7 +44,7 @@ fn a_secret_is_never_shown_and_stays_with_its_address() {
     // Programs compare the keys of a validation with Kafka's.
     assert!(!validate(&read).to_string().contains("errors.restart."));
 
-    // A stored mask would be refused here.
+    // This update would fail if the mask had been stored in place of the secret.
     read["file"] = json!("other");
     assert_eq!(validate(&read)["error_count"], 0);
     worker.put("a", &read);

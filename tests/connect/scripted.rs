@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 
 use crate::fixture::{Broker, STRINGS};
 
-/// Decides about the values of a `put`. Those that it neither rejects nor refuses are written.
+/// Decides the result of a `put`. Values are written unless it rejects them or fails.
 pub(crate) type Judge = Box<dyn FnMut(&[String]) -> Result<Vec<Rejection>> + Send>;
 
 pub(crate) enum Step {
@@ -29,13 +29,12 @@ pub(crate) enum Step {
 
 #[derive(Default)]
 pub(crate) struct Script {
-    /// How often a task has started.
     pub(crate) starts: usize,
-    /// What the source's last task was started with.
+    /// The context of the most recently started source task.
     pub(crate) context: Option<Context>,
     /// What the source's polls do.
     pub(crate) steps: VecDeque<Step>,
-    /// The position from which the source has last started, and the last one that it was told.
+    /// The position at which the source last started, and the last one reported to it.
     pub(crate) started_at: Option<i64>,
     pub(crate) committed: Option<i64>,
     pub(crate) places: Vec<Option<Written>>,

@@ -1,4 +1,4 @@
-//! What a worker does for a sink on bad days.
+//! Tests of sink task failure handling.
 
 use std::sync::{Arc, OnceLock};
 
@@ -63,8 +63,8 @@ fn restarts_over_a_dead_letter_that_cannot_be_written_do_not_write_its_neighbour
     for bad in [r#""bad""#, "{no json"] {
         let stage = Stage::new(&[]);
         stage.script().judge = Some(rejects_bad());
-        // A compacted topic refuses a letter without a key. A limit on the size would not do: lifted
-        // between a letter and its small substitute, it would let the substitute in.
+        // A compacted topic rejects a dead-letter record without a key. A size limit would be racy:
+        // if lifted between a record and its smaller substitute, it would admit the substitute.
         stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "cleanup.policy=compact"]);
         stage.broker.produce("in", &[r#""a""#, bad, r#""b""#]);
         stage.create(json!({
@@ -283,7 +283,7 @@ fn a_task_that_retries_can_be_paused_and_skips_nothing() {
 fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
     let stage = Stage::new(&[]);
     stage.script().judge = Some(rejects_bad());
-    // A compacted topic refuses a letter without a key, and no substitute follows that refusal.
+    // A compacted topic rejects a dead-letter record without a key, and no substitute is sent.
     stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "cleanup.policy=compact"]);
     stage.broker.produce("in", &["a"]);
     stage.create(json!({"topics": "in", "errors.deadletterqueue.topic.name": "dead"}));

@@ -1,4 +1,4 @@
-//! What a worker does for a source on bad days, with and without transactions.
+//! Tests of source task failure handling, with and without transactions.
 
 use ottla::connect::{ConnectError, Written};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Ad-hoc queries on the SQL page: who answers them, what they show and hide, and their limits.
+//! Tests of ad-hoc SQL queries: routing, redaction and limits.
 
 use serde_json::{Value, json};
 use test_support::programs::ottla;
@@ -53,7 +53,7 @@ fn the_topics_answer_without_a_server_also_if_the_console_is_read_only() {
     expect(&browser, "WITH o AS (SELECT * FROM orders) SELECT id FROM o ORDER BY amount; -- last", "topics", json!([["2"], ["1"]]));
     expect(&browser, "SHOW TOPICS", "topics", json!([["orders"]]));
 
-    // A query knows a partition that has come since the one before.
+    // A query sees a partition that was added since the previous query.
     owner.change("topic/partitions", json!({"topic": "orders", "partitions": 2}));
     owner.change("records/produce", json!({"topic": "orders", "partition": 1, "value": {"text": r#"{"id": 3}"#}}));
     expect(&browser, "SELECT COUNT(*) FROM orders", "topics", json!([["3"]]));
@@ -175,7 +175,7 @@ fn queries_take_turns_and_a_closed_page_gives_its_turn_back() {
     let mut waiting = browser.follow("sql/query", &json!({"sql": README}));
     assert_eq!(waiting.next().expect("an event")["progress"], WAITING);
     drop(running);
-    // It says every five seconds that it waits. The others' time limit would end its wait much later.
+    // A queued query reports every five seconds. The running ones would time out much later.
     let mut after_waiting = waiting.enumerate().skip_while(|(count, event)| *count < 12 && event["progress"] == WAITING).map(|(_, it)| it);
     assert!(after_waiting.all(|event| event["progress"] != WAITING && event["problem"].is_null()));
 }

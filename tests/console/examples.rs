@@ -1,4 +1,4 @@
-//! A valid request for every route, and a cluster in which each succeeds in the order of the table.
+//! A valid request for every route, and a cluster on which they succeed in route table order.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use test_support::wait::eventually;
 
 use crate::fixture::{Browser, Ksql, Process};
 
-/// No answer, command or log line may have it.
+/// Must not appear in any response, command or log line.
 pub(crate) const SECRET: &str = "hunter2";
 pub(crate) const MARKUP: &str = "<img src=x onerror=alert(1)>\u{202e}\u{1b}[2J";
 
@@ -21,7 +21,7 @@ pub(crate) fn record_schema(fields: Value) -> Value {
     json!({"subject": "typed-value", "type": "AVRO", "text": json!({"type": "record", "name": "R", "fields": fields}).to_string()})
 }
 
-/// A new route fails here until it has an example, and so cannot miss a rule.
+/// Returns a valid request. It panics for an unknown route, so that no route goes untested.
 pub(crate) fn example(route: &Route) -> Value {
     match route.name {
         "session" | "logout" | "overview" | "topics" | "groups" | "brokers" | "transactions" | "acls" | "users" | "quotas" | "subjects"
@@ -71,7 +71,7 @@ pub(crate) fn guarded() -> impl Iterator<Item = (&'static Route, Value)> {
 pub(crate) struct Stage {
     pub(crate) serve: Process,
     pub(crate) ksql: Ksql,
-    /// At the console beside the broker, which may do everything.
+    /// A session with full permissions on the broker's co-located console.
     pub(crate) owner: Browser,
 }
 
@@ -100,7 +100,7 @@ impl Stage {
         (console, browser)
     }
 
-    /// Returns all that a change could have changed.
+    /// Dumps all cluster state that a route can modify.
     pub(crate) fn state(&self) -> String {
         let tools = [
             &["topics", "--describe"][..],
@@ -118,7 +118,7 @@ impl Stage {
     }
 }
 
-/// Creates what the examples name.
+/// Creates the resources that the example requests use.
 pub(crate) fn fill(owner: &Browser) {
     for topic in ["orders", "doomed", "in"] {
         owner.change("topic/create", json!({"topic": topic, "partitions": 1}));

@@ -19,7 +19,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(future)
 }
 
-/// Returns an address that refuses connections, and the sockets that keep other tests from getting it.
+/// Returns an address that refuses connections, and the sockets that reserve it.
 pub(crate) fn closed_address() -> (SocketAddr, (TcpListener, TcpStream)) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let stream = TcpStream::connect(listener.local_addr().expect("bound")).expect("connected");
@@ -39,7 +39,7 @@ impl Process {
         Process { child: test_support::process::Process::spawn(command.current_dir(&folder).stdout(out).stderr(log)), folder }
     }
 
-    /// Starts a broker whose groups begin at once.
+    /// Starts a broker with no initial rebalance delay.
     pub(crate) fn serve(words: &[&str]) -> Process {
         let mut command = ottla(&["serve", "--listen", "127.0.0.1:0", "--override", "group.initial.rebalance.delay.ms=0"]);
         Process::start(command.args(words))
@@ -102,7 +102,7 @@ impl Reply {
         self.events().pop().or_else(|| serde_json::from_str(&self.body).ok()).unwrap_or_default()
     }
 
-    /// Returns the kind of its problem, or "" for a success.
+    /// Returns the error kind, or "" on success.
     pub(crate) fn problem(&self) -> String {
         self.json()["problem"]["kind"].as_str().unwrap_or_default().to_owned()
     }
@@ -114,13 +114,13 @@ pub(crate) struct Browser {
     pub(crate) address: String,
     pub(crate) cookie: String,
     pub(crate) key: String,
-    /// The profile of its page, as the header has it.
+    /// The profile name, as sent in the cluster header.
     pub(crate) cluster: &'static str,
     tls: Option<Arc<ClientTls>>,
 }
 
 impl Browser {
-    /// Opens the console's link. `authority` is the file of one with TLS.
+    /// Opens the console's login link. `authority` is the CA certificate, if it uses TLS.
     pub(crate) fn open(console: &Process, authority: Option<&Path>) -> Browser {
         let link = console.address("ui");
         let (url, token) = link.split_once("/#token=").unwrap_or((&link, ""));
@@ -238,7 +238,7 @@ impl Browser {
     }
 }
 
-/// Answers as ksqlDB does, to anybody with a login, and keeps the requests.
+/// A mock ksqlDB server that accepts any credentials and records the requests.
 pub(crate) struct Ksql {
     pub(crate) url: String,
     requests: Arc<Mutex<Vec<String>>>,

@@ -1,4 +1,4 @@
-//! Keys and values in a chosen format, and the files that have them decoded.
+//! Tests of key and value formats and of decoded exports.
 
 use serde_json::{Value, json};
 

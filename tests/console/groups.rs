@@ -1,4 +1,4 @@
-//! What the pages say about groups that are behind.
+//! Tests of how lagging consumer groups are shown.
 
 use serde_json::json;
 use test_support::programs::ottla;

@@ -1,4 +1,4 @@
-//! The topics and groups that services keep for themselves.
+//! Tests of the services' internal topics and groups.
 
 use serde_json::{Value, json};
 use test_support::programs::ottla;

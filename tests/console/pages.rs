@@ -1,4 +1,4 @@
-//! What the pages show, and that the command beside a change does the same.
+//! Tests of page contents, and that the CLI command shown for a change is equivalent.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! Properties of cursors, filters, and records whose secrets are hidden.
+//! Property tests for cursors, filters and redaction.
 
 use ottla_console::internal::{cursor, finds, shown};
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! Changes that would do something else than their preview says.
+//! Tests that a change never does anything other than what its preview says.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use test_support::wait::eventually;
 use crate::examples::{Stage, guarded};
 use crate::fixture::{Browser, Process, closed_address};
 
-/// Sends the registry what the console has no route for.
+/// Sends a request directly to the registry.
 fn tell_registry(serve: &Process, line: &str, body: Value) {
     let (url, body, mut answer) = (serve.address("schema-registry"), body.to_string(), String::new());
     let host = url.trim_start_matches("http://").trim_end_matches('/');
@@ -70,9 +70,9 @@ fn an_acl_that_would_match_nothing_gets_a_warning() {
         ("principal", "user:ann", "will match nobody"),
         ("host", "localhost", "write one IP address"),
         ("host", "::1", "write 0:0:0:0:0:0:0:1"),
-        ("name", "pay*", "no wildcard"),
-        ("name", "*.pay", "no wildcard"),
-        ("principal", "User:ann*", "no wildcard"),
+        ("name", "pay*", "not a wildcard"),
+        ("name", "*.pay", "not a wildcard"),
+        ("principal", "User:ann*", "not a wildcard"),
         ("principal", "User: ann", "part of the name"),
         ("principal", "User:*", "first ACL"),
         ("name", "pay ", "part of the name"),

@@ -1,4 +1,4 @@
-//! New records go where their keys lie, and follow the schemas of their topic.
+//! Tests that produced records follow their key's partition and their topic's schema.
 
 use ottla::client::producer::partition_for_key;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use test_support::programs::ottla;
 use crate::examples::record_schema;
 use crate::fixture::{Browser, Process};
 
-/// The partitions, of six, of `user-0` and so on: by Python's `zlib.crc32`, as librdkafka has them.
+/// librdkafka's partitions (of six) for `user-0`, `user-1`, ..., computed with `zlib.crc32`.
 const BY_CRC32: [i32; 11] = [2, 2, 4, 0, 3, 3, 3, 3, 0, 0, 4];
 
 fn start(topic: &str, partitions: i32) -> (Process, Browser) {
@@ -142,7 +142,7 @@ fn each_way_to_write_follows_the_schema_or_warns() {
     let import = |lines: &str, keeps: bool| json!({"topic": "typed", "lines": lines, "keepsBytes": keeps});
     for (route, request) in [
         ("records/produce", produce(r#"{"n":1}"#, "text")),
-        // These name another subject's schema, and end too early.
+        // One record has another subject's schema id, and one is truncated.
         ("records/produce", produce("00 00000002 02", "hex")),
         ("records/produce", produce("00 00000001", "hex")),
         ("records/import", import(r#"{"value":{"n":2}}"#, true)),

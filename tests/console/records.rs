@@ -1,4 +1,4 @@
-//! Scans find each record once, and tell what became of its transaction.
+//! Tests that scans return each record once, with its transaction's outcome.
 
 use std::collections::BTreeSet;
 

@@ -15,7 +15,7 @@ fn with(mut request: Value, field: &str, value: impl Into<Value>) -> Value {
     request
 }
 
-/// Returns a console whose routes are refused before they need a cluster.
+/// Starts a console without a cluster, for requests that are rejected before they need one.
 fn lone_console() -> (Process, Browser) {
     let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
     let browser = Browser::open(&serve, None);
@@ -162,7 +162,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                 &if preview["confirm"].is_string() { with(request, "confirm", preview["confirm"].clone()) } else { request },
             );
             let (problem, name) = (reply.problem(), route.name);
-            // These show what the user may see, which is nothing, or need no right.
+            // These routes need no permission, or return an empty list to this user.
             let is_free = ["overview", "find", "topics", "groups", "brokers", "brokers/elect", "transactions", "sql/kind"].contains(&name);
             if name == "subjects" {
                 assert!(reply.json()["all"] == 0 && admin.ask(name, json!({}))["all"] != 0, "{}", reply.body);
@@ -170,7 +170,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                 // The node's SQL server admits the broker's users, and lists what they may see.
                 assert_eq!(reply.json(), json!({"sources": [], "queries": []}));
             } else if name == "connectors/plugins" {
-                // Every copy of the program has the same.
+                // This response is built into the program, so it reveals nothing.
                 assert!(problem.is_empty(), "{}", reply.body);
             } else if is_free || (has_own_sql && name.starts_with("sql/")) {
                 assert!(problem.is_empty() && !reply.body.contains("orders") && !reply.body.contains("sink"), "{name}: {}", reply.body);

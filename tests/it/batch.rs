@@ -1,4 +1,4 @@
-//! Record batches against bytes Kafka 4.3 wrote (tests/golden/batch/), against arbitrary records, and against broken bytes.
+//! Tests of record batches with Kafka 4.3's bytes (tests/golden/batch), random and corrupt input.
 
 use bytes::Bytes;
 use ottla::protocol::batch::{
@@ -203,7 +203,7 @@ fn old_message_formats_are_told_apart_from_corruption() {
 
 #[test]
 fn stamping_gives_the_batch_a_leader_writes() {
-    // From what a producer sends to what Kafka's leader would have built with these offsets, epochs and times.
+    // Stamping a producer's batch must give the bytes that Kafka's leader writes.
     let mut bytes = golden!("create_time_none");
     let mut batch = BatchViewMut::parse(&mut bytes).unwrap();
     batch.set_last_offset(504);
@@ -288,14 +288,14 @@ fn what_a_client_may_not_send_is_refused_in_kafkas_words() {
     );
 }
 
-/// The batch with another record count and, so that only the count is wrong, a CRC of its own.
+/// Returns the batch with another record count and a matching CRC.
 fn with_count(bytes: &[u8], count: i32) -> Vec<u8> {
     let mut changed = bytes.to_vec();
     changed[57..61].copy_from_slice(&count.to_be_bytes());
     changed
 }
 
-/// The first error of each of the ways to the records.
+/// Returns the first error from each of the record-reading APIs.
 fn first_errors(bytes: &[u8], limits: DecompressionLimits) -> [Option<BatchError>; 4] {
     let batch = BatchView::parse(bytes).unwrap();
     let mut owned = batch.records_within(limits);
@@ -311,7 +311,7 @@ fn first_errors(bytes: &[u8], limits: DecompressionLimits) -> [Option<BatchError
     [owned_error, summary_error, batch.visit_records(limits, |_| Ok::<(), BatchError>(())).err(), unpacked_error]
 }
 
-/// The error all ways agree on.
+/// Returns the error on which all record-reading APIs agree.
 fn first_error(bytes: &[u8], limits: DecompressionLimits) -> Option<BatchError> {
     let [owned, summary, visited, unpacked] = first_errors(bytes, limits);
     assert_eq!(owned, summary);
@@ -347,7 +347,6 @@ fn an_unknown_codec_is_an_error_of_its_own() {
     }
 }
 
-/// A batch whose compressed payload is `payload`.
 fn batch_of(compression: Compression, payload: &[u8], record_count: i32) -> Vec<u8> {
     let mut bytes = golden!("create_time_none");
     bytes.truncate(BATCH_OVERHEAD);
@@ -361,7 +360,7 @@ fn batch_of(compression: Compression, payload: &[u8], record_count: i32) -> Vec<
 
 #[test]
 fn bombs_end_at_the_limit() {
-    // One record that declares (and has) 8 MiB of zeros; and one record after the other, without an end.
+    // Two decompression bombs: one record of 8 MiB of zeros, and very many small records.
     let mut huge = vec![0x80, 0x80, 0x80, 0x08];
     huge.resize(4 + (8 << 20), 0);
     let mut many = Vec::new();
@@ -510,7 +509,7 @@ proptest! {
             let _ = batch.verify_crc();
             let _ = batch.header().check_from_client();
             let _ = (batch.header().last_offset(), batch.header().last_sequence(), batch.header().delete_horizon_ms());
-            // Where more than one thing is broken, which comes first is up to the way.
+            // With several corruptions, each API may report a different one first.
             let errors = first_errors(batch.bytes(), DecompressionLimits { max_record_bytes: 1 << 20, max_batch_bytes: 1 << 22 });
             prop_assert!(errors.iter().all(|error| error.is_some() == errors[0].is_some()), "{:?}", errors);
         }

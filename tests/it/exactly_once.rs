@@ -1,5 +1,4 @@
-//! Consume, transform, produce in transactions on our own broker: clients that die at any point of a transaction, and a broker that is
-//! killed, change nothing of what readers of committed records see.
+//! Tests of exactly-once consume-transform-produce while clients and the broker are killed.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -32,7 +31,7 @@ impl Life {
         Arc::new(Life { steps: AtomicI64::new(steps), over: Notify::new() })
     }
 
-    /// Goes on, or dies here: whoever is dead is dropped soon.
+    /// Counts a step. When none are left, the client stops here until it is dropped.
     async fn step(&self) {
         if self.steps.fetch_sub(1, Ordering::Relaxed) <= 0 {
             self.over.notify_one();
@@ -46,7 +45,7 @@ fn config(kind: ClientKind, servers: &str, properties: &[(&str, &str)]) -> Clien
     properties.iter().fold(builder, |builder, (key, value)| builder.property(*key, *value)).build().expect("valid")
 }
 
-/// One life of the application.
+/// Runs one instance of the application until it crashes.
 pub(crate) async fn application(servers: String, group: Vec<(&'static str, &'static str)>, life: Arc<Life>) {
     loop {
         match copy(&servers, &group, &life).await {
@@ -112,7 +111,6 @@ pub(crate) async fn create_topics(servers: &str) {
     }
 }
 
-/// Writes the input of the application.
 pub(crate) async fn write(servers: &str, numbers: RangeInclusive<i64>) {
     let producer = Producer::connect(&config(ClientKind::Producer, servers, &[])).await.expect("connects");
     for number in numbers {
@@ -142,7 +140,7 @@ pub(crate) async fn committed(servers: &str) -> Vec<i64> {
     numbers
 }
 
-/// Lets clients die, and once the broker, until all input is through.
+/// Crashes clients repeatedly, and the broker once, until all input is processed.
 async fn live_and_die(dir: &Path, group: Vec<(&'static str, &'static str)>, seed: u64) {
     let overrides = [
         "group.consumer.min.session.timeout.ms=500",
@@ -176,7 +174,7 @@ async fn live_and_die(dir: &Path, group: Vec<(&'static str, &'static str)>, seed
     assert_eq!(committed(&servers).await, doubles(NUMBERS), "seed {seed}");
 }
 
-/// What the application makes of the numbers up to `count`.
+/// Returns the expected output for the numbers up to `count`.
 pub(crate) fn doubles(count: i64) -> Vec<i64> {
     (1..=count).map(|number| 2 * number).collect()
 }

@@ -1,5 +1,5 @@
-//! A seeded stand-in for the coverage-guided fuzzers in `.ci/fuzz/`, which need a tool of their own: whatever bytes a served API or a record
-//! batch is made of, decoding ends with a value or an error and holds little memory.
+//! Seeded fuzz tests that, unlike the coverage-guided fuzzers, need no extra tool. Decoding any
+//! request or record batch must not panic or allocate much.
 
 use bytes::Bytes;
 use ottla::broker::dispatch::SERVED;

@@ -1,4 +1,4 @@
-//! Classic groups and offsets over the wire: membership, assignments, commits, and what of it survives a broker that is killed.
+//! Wire-level tests of classic groups: membership, assignments, commits and crash recovery.
 
 use bytes::Bytes;
 use ottla::common::uuid::Uuid;
@@ -47,7 +47,7 @@ fn retry(mut ask: impl FnMut() -> i16) {
     });
 }
 
-/// Returns the groups once all partitions of the offsets topic are loaded, not only that of one group.
+/// Lists the groups once all partitions of the offsets topic are loaded.
 pub(crate) fn list_groups(
     connection: &mut Connection,
     request: &ListGroupsRequest,
@@ -303,7 +303,7 @@ fn a_static_member_keeps_its_place_over_its_own_and_the_brokers_restart() {
     assert_eq!(successor.receive_sync(), Ok(Bytes::from_static(b"all")));
     member.connection = connect(&broker, "g");
     assert_eq!(member.heartbeat(), ErrorCode::FencedInstanceId);
-    // An operator takes it out by its name.
+    // An operator removes the static member by its instance id.
     let identity = MemberIdentity { group_instance_id: Some("i1".to_owned()), ..Default::default() };
     let request = LeaveGroupRequest { group_id: "g".to_owned(), members: vec![identity], ..Default::default() };
     assert_eq!(member.connection.call(&request, 5).members[0].error_code, 0);
@@ -355,7 +355,7 @@ fn every_version_of_membership_is_served() {
             }
         };
         assert_eq!(member.connection.call(&leave, leave_version).error_code, 0, "LeaveGroup {version}");
-        // The member of one whose error stands at the top, in the versions that have no place for members.
+        // Versions without a member list report the member's error at the top level.
         let again = member.connection.call(&leave, leave_version);
         let code = if leave_version < 3 { again.error_code } else { again.members[0].error_code };
         assert_eq!(ErrorCode::from_code(code), ErrorCode::UnknownMemberId);
@@ -436,7 +436,7 @@ fn commits_for_what_does_not_exist_are_refused_each_for_itself() {
     by_id.topics[0].topic_id = Uuid::from_u128(5);
     let response = connection.call(&by_id, 10);
     assert_eq!(ErrorCode::from_code(response.topics[0].partitions[0].error_code), ErrorCode::UnknownTopicId);
-    // A group nobody knows, of a generation it cannot have.
+    // A commit with a generation for an unknown group.
     for (version, error) in [(8, ErrorCode::IllegalGeneration), (9, ErrorCode::GroupIdNotFound)] {
         let response = connection.call(&commit_request("nobody", "m", 3, "t", 0, 1), version);
         assert_eq!(ErrorCode::from_code(response.topics[0].partitions[0].error_code), error);

@@ -1,4 +1,4 @@
-//! No test waits for ever, however the tests were started.
+//! Tests of the watchdog that ends hung tests.
 
 use std::process::{Command, Stdio};
 

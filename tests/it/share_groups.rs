@@ -1,4 +1,4 @@
-//! Share groups over the wire: members join, share the records of a partition, say what became of them, and come back after a kill.
+//! Wire-level tests of share groups: membership, acquisition, acknowledgement and recovery.
 
 mod dead_letters;
 mod tiered;
@@ -31,7 +31,7 @@ use test_support::records::batch;
 use crate::broker::transactions::Producer;
 
 const GROUP: &str = "g";
-/// The number of a group among the types of config resources.
+/// The config resource type of a group.
 const GROUP_RESOURCE: i8 = 32;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
@@ -42,10 +42,10 @@ fn start(dir: &Path) -> Broker {
     Broker::start_with(&["--data", &dir.display().to_string(), "--override", "group.share.assignment.interval.ms=0"])
 }
 
-/// A topic with one partition and so many records, and a group that reads it from the beginning.
+/// Creates a one-partition topic with `records` records, and a group that starts at the earliest.
 fn prepare(broker: &Broker, records: usize) -> Connection {
     let mut connection = broker.connect();
-    // Creates the topic of the groups.
+    // Creates `__consumer_offsets`.
     connection.call(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3);
     connection.create_topic("t", 1);
     let values: Vec<String> = (0..records).map(|at| format!("value {at}")).collect();
@@ -74,7 +74,6 @@ struct Member {
     member_epoch: i32,
     session_epoch: i32,
     topic_id: Uuid,
-    /// What its acknowledgements say of themselves.
     is_renew_ack: bool,
 }
 
@@ -138,7 +137,7 @@ impl Member {
         request
     }
 
-    /// Acquires at most so many records, waiting for them: first and last offset and delivery count.
+    /// Waits for up to `max_records`. Returns (first offset, last offset, delivery count) ranges.
     fn fetch(&mut self, max_records: i32) -> Vec<(i64, i64, i16)> {
         let request = self.fetch_request(max_records);
         acquired(&self.fetched(&request))
@@ -209,7 +208,7 @@ fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
         assert_eq!(next_partition(&mut member), Some(partition));
     }
     (0..20).for_each(|at| assert_eq!(connection.produce("t", at % 2, batch(&["more"]), -1).error_code, 0));
-    // Each fetch is followed by an acknowledgement, so all have even epochs, and then all odd ones.
+    // With an acknowledgement after each fetch, the fetch epochs are all even, then all odd.
     for _ in 0..2 {
         let mut served = [0; 2];
         for _ in 0..4 {
@@ -317,7 +316,7 @@ fn what_was_accepted_stays_so_after_a_kill() {
 
     let broker = start(&dir);
     let mut b = Member::join(&broker, "b");
-    // What was only acquired is counted no more.
+    // Acquisitions without an acknowledgement do not count as deliveries after the crash.
     assert_eq!(b.fetch(10), [(5, 6, 1), (8, 9, 1)]);
     assert_eq!(b.acknowledge(5, 9, ACCEPT), ErrorCode::InvalidRecordState, "it does not have 7");
     assert_eq!(b.acknowledge(5, 6, ACCEPT), ErrorCode::None);
@@ -333,7 +332,7 @@ fn a_group_that_reads_committed_records_acquires_no_others() {
     let mut connection = prepare(&broker, 2);
     set_group_config(&mut connection, "share.isolation.level", "read_committed");
     let mut producer = Producer::new(&mut connection, "a-transaction", true);
-    // 2 and its marker 3, 4 and its marker 5, 6.
+    // Records are at offsets 2, 4 and 6, and transaction markers at 3 and 5.
     for (value, commit) in [("aborted", false), ("committed", true)] {
         assert_eq!(producer.send("t", 0, value), ErrorCode::None);
         producer.finish(commit);

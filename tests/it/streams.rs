@@ -1,4 +1,4 @@
-//! Streams groups over the wire: internal topics that are created for them, tasks, offsets, and what of it survives a broker that is killed.
+//! Wire-level tests of streams groups: internal topics, tasks, offsets and crash recovery.
 
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -93,7 +93,6 @@ pub(crate) fn join(connection: &mut Connection) -> StreamsGroupHeartbeatResponse
     answer
 }
 
-/// Leaves for good.
 pub(crate) fn leave(connection: &mut Connection) {
     assert_eq!(connection.call(&living(-1), 0).error_code, 0);
 }

@@ -1,7 +1,7 @@
 //! Every path that must keep working. `.ci/public-items` reads the pages of this crate.
 //!
-//! The reference would not do. It hides the broker's released internals, and rustdoc writes a
-//! signature in another way once the item comes from another crate. Here every item does.
+//! The API reference is unsuitable: it hides the broker's released internals, and rustdoc prints a
+//! signature differently once its item moves to another crate. Here all items are external.
 //!
 //! The supported crates `ottla-client`, `ottla-serdes` and `ottla-streams` are here as the modules
 //! `ottla::client`, `ottla::serdes` and `ottla::streams`.

@@ -1,4 +1,4 @@
-//! Each version of the files of `ottla copy` opens whole.
+//! Tests that every released version of the `ottla copy` file format is still readable.
 
 use serde_json::Value;
 use test_support::broker::Broker;

@@ -71,8 +71,7 @@ async fn a_program_written_for_3fbdede_works() {
     release_3fbdede::check(&servers).await;
 }
 
-/// Returns the command that serves `data` on free ports, with the settings that the program of
-/// b98e06e asks for.
+/// Returns the command that serves `data` on free ports, with the settings that b98e06e needs.
 fn command_b98e06e(data: &Path, options: &[&str]) -> std::process::Command {
     let mut command = command(options);
     command.args(["--listen", "127.0.0.1:0", "--data"]).arg(data);

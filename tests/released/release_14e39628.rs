@@ -1,5 +1,6 @@
-//! What 14e39628 has stored opens whole: a tiered node with its bucket and backup, the ledgers of Connect,
-//! and a cluster whose balancer was moving replicas. `tests/released/14e39628/make` says what they hold.
+//! Tests that the data of release 14e39628 still loads: a tiered node with its bucket and backup,
+//! the ledgers of Connect, and a cluster whose balancer was moving replicas.
+//! `tests/released/14e39628/make` says what they hold.
 //!
 //! The records are from 2023, and only `log.retention.hours=-1` in the properties has kept them. The
 //! backup of that release lacks the setting.
@@ -19,7 +20,7 @@ use super::{OPENINGS, copy_of, output_of};
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
 mod program;
 
-/// Repeats a call until it succeeds with the output that `holds` waits for, and returns that.
+/// Repeats a call until it succeeds with output that satisfies `holds`, and returns that.
 async fn await_output(line: &str, holds: impl Fn(&str) -> bool) -> String {
     let mut text = None;
     wait_until_async(line, async || {

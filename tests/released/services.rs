@@ -99,7 +99,7 @@ impl Drop for Node<'_> {
     }
 }
 
-/// Returns whether `found` is `released`, but for more fields in its objects.
+/// Returns whether `found` equals `released`, ignoring extra object fields.
 fn extends(found: &Value, released: &Value) -> bool {
     match (found, released) {
         (Value::Object(found), Value::Object(released)) => {

@@ -4,7 +4,7 @@ use ottla_client::{ClientConfig, ClientKind, Producer, ProducerRecord, RecordHea
 
 use crate::shell::Place;
 
-/// More than a sample takes whole.
+/// More records than schema inference samples.
 const MANY: usize = 21_000;
 const MIDDLE: usize = 15_000;
 
@@ -15,7 +15,7 @@ fn with_middle(place: &Place, topic: &str, usual: &str, middle: &[&str]) {
     place.topic(topic, 1, &records);
 }
 
-/// Writes records with a partition, a timestamp and a value each. They have the key `k` and a header.
+/// Writes (partition, timestamp, value) records with the key `k` and a header.
 fn produce(place: &Place, topic: &str, records: &[(i32, i64, Option<&str>)]) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {

@@ -1,4 +1,4 @@
-//! A query that passes a budget fails with the limit's name, and the server goes on.
+//! Tests that a query which exceeds a limit fails with its name, and the server keeps running.
 
 use std::io::Write;
 #[cfg(target_os = "linux")]
@@ -19,12 +19,12 @@ fn server_with_a_row(broker: &Broker, properties: &[&str]) -> Server {
     server
 }
 
-/// Returns a list of so many items, in each of which `#` is its number.
+/// Returns a list of `count` copies of `item`, with `#` replaced by the item's number.
 fn list(count: usize, item: &str) -> String {
     (0..count).map(|number| item.replace('#', &number.to_string())).collect::<Vec<_>>().join(", ")
 }
 
-/// Starts a persistent query, and returns its id.
+/// Starts a persistent query and returns its id.
 fn create(server: &Server, statement: &str) -> String {
     server.run(statement)["commandStatus"]["queryId"].as_str().expect(statement).to_owned()
 }
@@ -216,7 +216,7 @@ fn queries_keep_within_the_open_files() {
     server.await_rows("SELECT n FROM t WHERE k = 'a';", &json!([[1]]));
 }
 
-/// Returns the number of files with a text below a folder.
+/// Returns the number of non-empty files below a folder.
 #[cfg(target_os = "linux")]
 fn marks_in(folder: &Path) -> usize {
     let count = |path: &Path| if path.is_dir() { marks_in(path) } else { usize::from(path.metadata().is_ok_and(|file| file.len() > 0)) };

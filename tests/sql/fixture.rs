@@ -71,7 +71,6 @@ impl Broker {
 
 pub(crate) struct Server {
     pub(crate) process: Process,
-    /// Such as `http://127.0.0.1:40123`.
     pub(crate) url: String,
 }
 

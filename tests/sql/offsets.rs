@@ -1,4 +1,4 @@
-//! Where queries begin. `latest` holds for the moment of the statement, and skips nothing later.
+//! Tests of query start offsets. `latest` applies at statement time, and skips nothing later.
 
 use std::process::Stdio;
 

@@ -1,4 +1,4 @@
-//! A persistent query gets past an odd record, or says that it does not.
+//! Tests that a persistent query either processes an unusual record or reports that it is stuck.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

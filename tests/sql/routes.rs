@@ -61,7 +61,7 @@ fn readers_that_do_not_read_hold_up_no_other_query_and_lose_no_row() {
     let broker = Broker::start();
     let server = broker.server(&[]);
     server.run(CLICKS);
-    // More of them than the pool has threads, each with more bytes than its socket holds.
+    // Start more queries than the pool has threads, each with more output than its socket buffers.
     let wide = format!("SELECT n, '{}' FROM clicks EMIT CHANGES LIMIT {ROWS};", "x".repeat(6_000));
     let mut slow: Vec<_> = (0..=std::thread::available_parallelism().unwrap().get().min(8)).map(|_| server.query(&wide)).collect();
     let rows = "{\"name\":\"a\",\"n\":1}\n".repeat(ROWS);

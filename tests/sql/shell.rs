@@ -1,4 +1,4 @@
-//! `ottla sql` and `ksql`: queries without a server, scripts on a server, and the shell at a terminal.
+//! Tests of `ottla sql` and `ksql`: ad-hoc queries, server scripts and the interactive shell.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};

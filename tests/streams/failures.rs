@@ -64,7 +64,7 @@ async fn a_member_asks_for_the_endpoints_again_after_a_heartbeat_has_failed() {
     *loses.lock().expect("a lock") = Loses::Endpoints;
     apps[2].stop().await.expect("stopped");
     wait_until_async("all tasks", async || apps[0].tasks().len() + apps[1].tasks().len() == 3).await;
-    // The members end up as with a new coordinator that has counted to the old one's epoch.
+    // Simulate a new coordinator that has reached the same epoch as the old one.
     for next in [Loses::Heartbeats, Loses::Nothing] {
         tokio::time::sleep(Duration::from_millis(500)).await;
         *loses.lock().expect("a lock") = next;

@@ -19,7 +19,7 @@ pub(crate) const TEXTS: Topic<String, String> = Topic::new("words");
 pub(crate) const COUNTS: Topic<String, i64> = Topic::new("counts");
 pub(crate) const CHANGELOG: &str = "app-counts-changelog";
 
-/// With these a group starts and moves its tasks at once.
+/// Settings that make a group start and rebalance immediately.
 pub(crate) const QUICK: [(&str, &str); 7] = [
     ("group.streams.initial.rebalance.delay.ms", "0"),
     ("group.streams.assignment.interval.ms", "0"),

@@ -60,7 +60,7 @@ async fn a_restore_waits_for_an_open_transaction_refuses_queries_and_can_be_revo
     kafka.say("a d").await;
     kafka.counts(2).await;
     app.stop().await.expect("stopped");
-    // A former owner that has not noticed its end.
+    // Simulate a zombie: a former task owner that is still running.
     let config = ClientConfig::builder(ClientKind::Producer).property("bootstrap.servers", kafka.broker.address());
     let zombie = Producer::connect(&config.property("transactional.id", "zombie").build().expect("valid")).await.expect("connected");
     zombie.init_transactions().await.expect("started");

@@ -245,7 +245,7 @@ async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_op
         app.stream(Topic::<String, String>::new("more")).to(Topic::new("out"));
     };
     let commit_late = async {
-        // This only gives a wrong change the time to run ahead. A right one passes with any delay.
+        // This delay only exposes a bug. A correct implementation passes with any delay.
         tokio::time::sleep(Duration::from_secs(1)).await;
         slow.commit_transaction().await.expect("committed");
     };

@@ -1,4 +1,4 @@
-//! Stands before a broker, and loses the end of one transaction, fetches, or assignments.
+//! A proxy in front of a broker that drops EndTxn, Fetch or heartbeat traffic.
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
@@ -26,23 +26,22 @@ const HEADER_BYTES: usize = 9;
 /// Only a heartbeat that joins has this client tag.
 const JOIN_TAG: &[u8] = b"ottla.join";
 
-/// What happens to each EndTxn until a new producer starts.
+/// The fault to inject. EndTxn faults last until a new producer starts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Loses {
     Nothing,
     Requests,
     Responses,
-    /// No EndTxn is lost, but each Fetch is.
+    /// Drops each Fetch.
     Fetches,
-    /// No EndTxn is lost, but the next response with an assignment is.
+    /// Drops the next response that has an assignment.
     Assignment,
-    /// This follows. Like Kafka's coordinator, the broker does not send that assignment again.
+    /// Follows `Assignment`: like Kafka's coordinator, does not resend the dropped assignment.
     Repetitions,
     /// Responses have the epoch of new endpoints, but not the endpoints.
     Endpoints,
-    /// Each heartbeat is lost.
     Heartbeats,
-    /// Nothing is lost, but each OffsetCommit is answered late. The number counts them.
+    /// Delays each OffsetCommit response, and counts them.
     Time(usize),
 }
 
@@ -108,7 +107,7 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Los
     }
 }
 
-/// Returns whether the response to a heartbeat is lost, or else removes the parts that are.
+/// Returns whether to drop a heartbeat response. Otherwise strips the parts to be lost.
 fn loses_heartbeat(request: &[u8], response: &mut Vec<u8>, version: i16, loses: &Mutex<Loses>) -> bool {
     let mut body = StreamsGroupHeartbeatResponse::from_bytes(response[HEADER_BYTES..].to_vec().into(), version).expect("a response");
     let is_joining = request.windows(JOIN_TAG.len()).any(|bytes| bytes == JOIN_TAG);

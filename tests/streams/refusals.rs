@@ -1,4 +1,4 @@
-//! Records that a topic does not take: each is named, and takes no other with it.
+//! Tests that a record which a topic rejects is reported and does not affect other records.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -26,7 +26,7 @@ async fn say(kafka: &Fixture, words: &[(&str, i64)]) {
     kafka.send(records).await;
 }
 
-/// Starts a broker whose topic `words` takes any time.
+/// Starts a broker whose topic `words` accepts any timestamp.
 async fn with_free_input() -> Fixture {
     let kafka = Fixture::new(1).await;
     kafka.configure("words", MAX_AHEAD, &i64::MAX.to_string()).await;
@@ -104,7 +104,7 @@ async fn a_refusal_that_only_the_broker_can_make_costs_no_other_record() {
         let kafka = Fixture::new(1).await;
         kafka.create("out", 1, &[]).await;
         kafka.create("dead", 1, &[]).await;
-        // No second run could make the same results.
+        // The results are unique, so that reprocessing could not reproduce them.
         let unique = |app: &Topology| {
             let words = app.stream(Topic::<Option<String>, String>::new("words"));
             words.map(|word| format!("{word} {:?}", std::time::Instant::now())).to(Topic::new("out"));

@@ -1,4 +1,4 @@
-//! Topics that match a pattern or that records choose, and partitioners.
+//! Tests of pattern subscriptions, dynamic output topics and custom partitioners.
 
 use ottla::streams::prelude::*;
 use test_support::wait::wait_until_async;

@@ -14,7 +14,7 @@ use test_support::wait::wait_until_async;
 use crate::fixture::{CHANGELOG, COUNTS, Fixture, QUICK, TEXTS, assert_says, error_of, failure, running};
 use crate::group::count_by_key;
 
-/// The count with so little memory that every commit goes to the file.
+/// Returns the word count with so little memory that every commit writes the state file.
 fn on_disk(kafka: &Fixture) -> Streams {
     kafka.streams(count_by_key).property("statestore.memory.max.bytes", 1).property("topic.cleanup.policy", "compact,delete")
 }

@@ -1,4 +1,4 @@
-//! Topics that are missing, cut, grown or made again.
+//! Tests with topics that are missing, truncated, expanded or recreated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +19,7 @@ pub(crate) async fn grow(kafka: &Fixture, topic: &str) {
     kafka.admin.create_partitions(&more.into(), false).await.into_values().for_each(|grown| grown.expect("grown"));
 }
 
-/// Returns a topology that copies `words` to `out`. It sets the first flag at a record, and holds
-/// its thread until the second is set.
+/// Copies `words` to `out`. A record sets the first flag, then blocks until the second is set.
 fn gated_copy() -> (impl FnOnce(&Topology), Arc<AtomicBool>, Arc<AtomicBool>) {
     let (entered, gate) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
     let hold = (Arc::clone(&entered), Arc::clone(&gate));

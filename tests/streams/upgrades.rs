@@ -14,7 +14,7 @@ use crate::group::count_by_key;
 
 const REPARTITION: &str = "app-counts-repartition";
 
-/// Returns the error of an application that must not get to work.
+/// Returns the error of an application that must fail to start.
 async fn refusal(streams: Streams) -> String {
     streams.start().await.expect("started").running().await.expect_err("a refusal").to_string()
 }

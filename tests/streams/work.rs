@@ -1,4 +1,4 @@
-//! An application on a good day.
+//! Tests of a Streams application's normal operation.
 
 use std::time::Duration;
 
@@ -177,7 +177,7 @@ async fn a_quiet_task_keeps_committing_so_that_its_offsets_do_not_expire() {
         let _app = running(streams.property("max.poll.interval.ms", 500)).await;
         wait_until_async("the offsets of both tasks", async || kafka.committed().await.len() == 2).await;
         let written = async || kafka.offset("__consumer_offsets", 0, OffsetSpec::Latest).await;
-        // This is more than the rest of that commit.
+        // More records than the commit in progress can still write.
         let enough = written().await + 2;
         wait_until_async("the next commit", async || written().await >= enough).await;
     }

@@ -8,13 +8,13 @@ use tokio::process::Command;
 use crate::process::default_signals;
 use crate::programs;
 
-/// A call of a program, in an environment that says nothing about Kafka.
+/// A program invocation, in an environment without Kafka variables.
 pub struct Call {
     pub command: Command,
     pub line: String,
 }
 
-/// A call as it would be typed: the program's name and its arguments, blanks between them.
+/// Parses a space-separated command line.
 pub fn call(line: &str) -> Call {
     let mut words = line.split(' ');
     let mut command = Command::from(programs::program(words.next().expect("a program")));
@@ -50,8 +50,7 @@ impl Call {
         self
     }
 
-    /// Returns the command, for a test that sends it a signal which the tests may have inherited as
-    /// ignored. It has the arguments and the variables of this call.
+    /// Returns this call as a command whose signals are reset, in case the tests ignore them.
     pub fn with_default_signals(&self) -> Command {
         let (wanted, mut command) = (self.command.as_std(), Command::new("env"));
         command.args(default_signals()).arg(wanted.get_program()).args(wanted.get_args()).stdin(Stdio::null());
@@ -59,18 +58,16 @@ impl Call {
         command
     }
 
-    /// Runs in this directory.
     pub fn within(mut self, directory: &Path) -> Call {
         self.command.current_dir(directory);
         self
     }
 
-    /// Runs to the end.
     pub async fn output(&mut self) -> std::process::Output {
         self.command.output().await.expect("starts")
     }
 
-    /// Runs to the end: the command line, standard output, standard error with `! ` before each line, and the exit code if it is not 0.
+    /// Returns the command line, stdout, stderr (prefixed with `! `) and any non-zero exit code.
     pub async fn transcript(mut self) -> String {
         let output = self.output().await;
         let mut text = format!("$ {}\n{}", self.line, String::from_utf8_lossy(&output.stdout));

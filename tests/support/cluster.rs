@@ -41,7 +41,6 @@ impl Node {
         properties::parse(&text).expect("properties")["process.roles"].contains("broker")
     }
 
-    /// Returns the command that starts the node.
     pub fn command(&self) -> Command {
         command(&["--config", &self.properties.display().to_string()])
     }
@@ -104,8 +103,7 @@ impl Cluster {
         tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file]);
     }
 
-    /// Starts these nodes at the same time. Returns when each serves clients, and every running
-    /// broker knows that.
+    /// Starts these nodes concurrently, and waits until all running brokers see them as ready.
     pub fn start_nodes(&mut self, ids: &[u16]) {
         self.start_nodes_by(ids, Node::command);
     }
@@ -140,7 +138,7 @@ impl Cluster {
         Admin::connect(&self.config(ClientKind::Admin, &[])).await.expect("connects")
     }
 
-    /// Creates a topic with a replica on each node, and returns when it is [whole](Cluster::whole).
+    /// Creates a topic with a replica on each node, and waits until all are in sync.
     pub async fn create(&self, topic: &str, partitions: i32) {
         let new = NewTopic { name: topic.to_owned(), num_partitions: Some(partitions), replication_factor: Some(3), ..Default::default() };
         self.admin().await.create_topics(&[new], false).await.remove(topic).expect("an outcome").expect("created");
@@ -175,8 +173,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until all replicas of a topic are in sync, and every broker knows that. Returns the
-    /// leader of each partition.
+    /// Waits until all brokers see the topic's replicas in sync. Returns each partition's leader.
     pub async fn whole(&self, topic: &str) -> BTreeMap<i32, i32> {
         let (admin, mut leaders) = (self.admin().await, None);
         wait_until_async(format!("all replicas of {topic} are in sync"), async || {
@@ -205,7 +202,7 @@ impl Cluster {
     }
 }
 
-/// Asserts that `ottla check` finds nothing wrong with the directories of stopped nodes. Returns its notes.
+/// Asserts that `ottla check` passes on stopped nodes' directories, and returns its notes.
 pub fn replicas_are_equal(directories: &[PathBuf]) -> Vec<Value> {
     let output = ottla(&["check", "--output", "json"]).args(directories).output().expect("runs");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));

@@ -36,7 +36,6 @@ impl Connection {
         Connection { stream, correlation_id: 0, client_id: "test" }
     }
 
-    /// Sends a request and reads its response.
     pub fn call<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         self.send(request, version);
         self.receive::<R>(version).expect("a response")
@@ -49,7 +48,7 @@ impl Connection {
     }
 
     pub fn write(&mut self, bytes: &[u8]) {
-        // A broker that has already given up on us is for the reader to notice.
+        // Ignore write errors: the next read detects a closed connection.
         let _ = self.stream.write_all(bytes);
     }
 
@@ -113,7 +112,7 @@ impl Connection {
         errors
     }
 
-    /// Waits until a key has a coordinator. The broker itself waits only two seconds for the coordinator's topic.
+    /// Waits until a key has a coordinator. The broker itself waits only two seconds for its topic.
     pub fn await_coordinator(&mut self, key_type: i8, key: &str) {
         let find = FindCoordinatorRequest { key_type, coordinator_keys: vec![key.to_owned()], ..Default::default() };
         wait_until("the key has a coordinator", || {
@@ -166,7 +165,7 @@ pub fn produce_request(topic: &str, partition: i32, records: Bytes, acks: i16) -
     ProduceRequest { acks, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() }
 }
 
-/// One partition, at least a byte, no waiting, no session.
+/// Builds a sessionless fetch of one partition, with `min_bytes` 1 and no wait.
 pub fn fetch_request(topic: &str, partition: i32, offset: i64) -> FetchRequest {
     let wanted = FetchPartition { partition, fetch_offset: offset, partition_max_bytes: 1 << 20, ..Default::default() };
     let topic = FetchTopic { topic: topic.to_owned(), topic_id: Uuid::ZERO, partitions: vec![wanted], ..Default::default() };

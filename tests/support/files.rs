@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-/// Copies a directory with all that is in it.
 pub fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("created");
     for entry in std::fs::read_dir(from).expect("listed") {

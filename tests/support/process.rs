@@ -23,14 +23,12 @@ struct Lines {
 }
 
 impl Process {
-    /// Starts a command, and does not wait for it.
     pub fn spawn(command: &mut Command) -> Process {
         crate::watchdog::watch();
         Process { child: command.spawn().expect("it starts"), stdout: None }
     }
 
-    /// Starts a server, and waits until it prints `text`, such as `"sql ready on "`. Also returns
-    /// the word after that text.
+    /// Starts a server, and waits until it prints `text`. Also returns the word that follows.
     #[track_caller]
     pub fn start(command: &mut Command, text: &str) -> (Process, String) {
         let (process, word) = Process::try_start(command, text);
@@ -49,8 +47,7 @@ impl Process {
         (process, word)
     }
 
-    /// Waits for the first line of a started server that contains `text`. Returns `None` if the
-    /// server exits or hangs without printing it.
+    /// Waits for the first output line with `text`. Returns `None` if the server exits or hangs.
     pub fn line_with(&self, text: &str) -> Option<String> {
         let mut lines = self.stdout.as_ref().expect("a process from `start`").lock().expect("not poisoned");
         loop {

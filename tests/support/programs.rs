@@ -5,14 +5,12 @@ use std::io::{Seek, Write};
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-/// Returns the directory of the programs under test. `OTTLA_BIN_DIR` names another one, such as an
-/// unpacked release.
+/// Returns the directory of the programs under test, which `OTTLA_BIN_DIR` overrides.
 pub fn directory() -> PathBuf {
     if let Some(directory) = env::var_os("OTTLA_BIN_DIR") {
         return directory.into();
     }
-    // Older versions of cargo do not set this variable. Their test programs are in `deps`, which is
-    // beside `ottla`.
+    // Older cargo versions lack this variable, and put tests in `deps`, next to `ottla`.
     let sibling = env::var_os("CARGO_BIN_EXE_ottla").map(PathBuf::from);
     let sibling = sibling.or_else(|| Some(env::current_exe().ok()?.parent()?.to_owned()));
     sibling.as_ref().and_then(|path| path.parent()).expect("the directory of the programs").to_owned()
@@ -25,8 +23,7 @@ pub fn path(name: &str) -> PathBuf {
     path
 }
 
-/// Returns a command without input, and without the profiles, credentials and settings of the user
-/// who runs the tests.
+/// Returns a command without stdin, isolated from the user's profiles, credentials and settings.
 pub fn program(name: &str) -> Command {
     crate::watchdog::watch();
     let mut command = Command::new(path(name));
@@ -41,7 +38,6 @@ pub fn program(name: &str) -> Command {
     command
 }
 
-/// Returns `ottla` with these arguments.
 pub fn ottla(arguments: &[&str]) -> Command {
     let mut command = program("ottla");
     command.args(arguments);

@@ -19,7 +19,7 @@ pub fn batch_of(mut builder: BatchBuilder, values: &[&str]) -> Bytes {
     builder.finish().expect("a batch")
 }
 
-/// The offsets and values of all records in fetched data. The last batch may be cut short by a limit, as in Kafka.
+/// Returns the offsets and values of the fetched records. The last batch may be truncated.
 pub fn values(data: &PartitionData) -> Vec<(i64, String)> {
     let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
     let mut all = Vec::new();

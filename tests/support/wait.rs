@@ -36,7 +36,6 @@ pub fn eventually<T>(what: impl Display, mut attempt: impl FnMut() -> Option<T>)
     }
 }
 
-/// Waits until `condition` is true.
 #[track_caller]
 pub fn wait_until(what: impl Display, mut condition: impl FnMut() -> bool) {
     eventually(what, || condition().then_some(()));

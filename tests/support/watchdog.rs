@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The variable that sets another limit, as a debugger needs it.
+/// The environment variable that overrides the time limit, for example for debugging.
 pub const LIMIT_VARIABLE: &str = "OTTLA_TEST_LIMIT_SECONDS";
 /// Long enough that only a hang reaches it.
 const LIMIT_SECONDS: u64 = 600;

@@ -1,4 +1,4 @@
-//! The files of the page, and the policy under which a browser runs them.
+//! The console's static files and Content Security Policy.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -19,7 +19,7 @@ const TYPES: [(&str, &str); 5] = [
 pub(crate) fn file(path: &str) -> Option<(&'static str, Bytes)> {
     let name = if path == "/" { "index.html" } else { path.strip_prefix('/')? };
     let (_, media_type) = TYPES.iter().find(|(ending, _)| name.ends_with(ending))?;
-    // With this variable, work on the page needs no compiler.
+    // This variable serves the files from disk, so that they can be edited without recompiling.
     #[cfg(debug_assertions)]
     if let Some(folder) = std::env::var_os("OTTLA_CONSOLE_ASSETS") {
         let is_below = name.split('/').all(|part| !part.is_empty() && !part.starts_with('.'));
@@ -28,7 +28,7 @@ pub(crate) fn file(path: &str) -> Option<(&'static str, Bytes)> {
     FILES.iter().find(|(known, _)| *known == name).map(|(_, bytes)| (*media_type, Bytes::from_static(bytes)))
 }
 
-/// Returns the content security policy. The only inline script that it allows is the page's import map.
+/// Returns the Content Security Policy. The import map is the only inline script allowed.
 pub(crate) fn policy(page: &[u8]) -> String {
     let map = str::from_utf8(page).ok().and_then(|page| page.split_once("<script type=\"importmap\">")?.1.split_once("</script>"));
     let hash = map.map(|(map, _)| format!(" 'sha256-{}'", STANDARD.encode(Sha256::digest(map)))).unwrap_or_default();

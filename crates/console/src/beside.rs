@@ -1,4 +1,4 @@
-//! `ottla serve --with ui` serves the console beside the broker, of which it is a client like any other.
+//! Runs the console in the broker's process (`ottla serve --with ui`), as an ordinary client.
 
 use anyhow::bail;
 use ottla_cli::exit::one_line;

@@ -1,4 +1,4 @@
-//! What a route gets, and the ways in which it answers besides one JSON object.
+//! The request context of a route, and its event stream and download responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result};
 use crate::snapshot::Sampler;
 
-/// A browser that takes no event for this long loses its stream.
+/// An event stream is closed if the browser reads nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Call {
@@ -48,7 +48,7 @@ impl Call {
         self.clients().admin().await
     }
 
-    /// Returns the partitions that a topic has now.
+    /// Fetches a topic's current metadata.
     pub(crate) async fn topic(&self, name: &str) -> Result<Arc<TopicMetadata>> {
         topic_name::validate(name).map_err(|reason| Cause::Invalid.because(reason))?;
         let cluster = self.admin().await?.cluster();
@@ -65,8 +65,7 @@ impl Call {
         self.first_ids.lock().get(topic).cloned()
     }
 
-    /// Holds an offset to the one that the preview has shown, because records arrive while the user
-    /// reads that. Returns `None` for a partition that the preview lacked.
+    /// Caps an offset at its previewed value, to exclude newer records. `None` if not previewed.
     pub(crate) fn pinned(&self, partition: &TopicPartition, offset: i64) -> Result<Option<i64>> {
         let pinned = self.value("pinned");
         if pinned.is_null() {
@@ -76,7 +75,7 @@ impl Call {
         pinned.get(&name).map(|_| Ok(pinned.offset(&name)?.min(offset))).transpose()
     }
 
-    /// Returns the beginning of a command of one of Kafka's tools that reaches this cluster.
+    /// Returns the start of a Kafka CLI command with this cluster's connection flags.
     pub(crate) fn tool(&self, name: &str) -> String {
         format!("{name}{}", self.connection())
     }
@@ -90,7 +89,7 @@ impl Call {
         format!("ottla {command} {words}{flags}{connection}")
     }
 
-    /// Returns the flags that name this cluster, after a blank.
+    /// Returns this cluster's connection flags, with a leading space.
     fn connection(&self) -> String {
         let Clients { settings, login, .. } = self.clients();
         if let Some(profile) = settings.profile.as_ref().filter(|_| login.is_none()) {
@@ -122,7 +121,7 @@ pub(crate) struct Download {
     pub(crate) name: String,
     pub(crate) content: Vec<u8>,
     pub(crate) records: usize,
-    /// How many of them were to be decoded, and have their stored bytes instead.
+    /// The number of records that could not be decoded and were exported as raw bytes.
     pub(crate) undecoded: usize,
     pub(crate) is_cut: bool,
 }

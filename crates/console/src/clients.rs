@@ -1,7 +1,7 @@
 //! The connections of one principal, to the cluster and to its services.
 //!
-//! Invariant: with a user's login, none of them has the console's own.
-//! Invariant: if the console is read-only, each of them refuses changes, whichever route asks.
+//! Invariant: a logged-in user's clients never use the console's own credentials.
+//! Invariant: if the console is read-only, every client rejects changes, from any route.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,16 +23,16 @@ use crate::settings::{Credentials, Properties, Service, Settings};
 
 const CLIENT_ID: &str = "ottla-console";
 const READ_ONLY: &str = "this console is read-only";
-/// How long a request waits for their next word. It must not hang while they are away.
+/// How long a request waits for the password recheck, so that it does not hang in an outage.
 const LOGIN_PATIENCE: Duration = Duration::from_secs(1);
-/// So many ad-hoc queries of one principal read the topics at once.
+/// The maximum number of concurrent ad-hoc queries per principal.
 const MAX_QUERIES: usize = 2;
 
 pub(crate) struct Clients {
     pub(crate) settings: Arc<Settings>,
-    /// `None` if these are the console's own.
+    /// The user's credentials, or `None` for the console's own clients.
     pub(crate) login: Option<Credentials>,
-    /// The turns of its ad-hoc queries.
+    /// Permits for this principal's ad-hoc queries.
     pub(crate) queries: Arc<Semaphore>,
     properties: Properties,
     admin: OnceCell<Admin>,
@@ -43,7 +43,6 @@ pub(crate) struct Clients {
     sql: Option<Rest>,
 }
 
-/// Returns a client of the registry with this login.
 pub(crate) fn registry_at(service: &Service, login: Option<&Credentials>) -> std::result::Result<Registry, SerdesError> {
     let mut properties: Properties = service.trust.iter().map(|(key, value)| (format!("schema.registry.{key}"), value.clone())).collect();
     properties.extend([(URL.to_owned(), service.url.clone()), ("max.retries".to_owned(), "1".to_owned())]);
@@ -104,11 +103,10 @@ impl Clients {
                 _ => return Err(error.into()),
             }
         }
-        Err(refusal.unwrap_or_else(|| Cause::Login.because("the brokers take no password")))
+        Err(refusal.unwrap_or_else(|| Cause::Login.because("the brokers do not support password authentication")))
     }
 
-    /// Fails once the brokers refuse the user's password. They leave open connections alone when a
-    /// user is deleted or gets another password, so only a new connection shows that.
+    /// Rechecks the password on a new connection, because brokers do not revoke existing ones.
     pub(crate) async fn check_login(&self) -> Result<()> {
         let mut checked = self.login_checked.lock().await;
         if self.login.is_some() && checked.elapsed() > LOGIN_HOLDS {
@@ -153,7 +151,7 @@ impl Clients {
     /// Returns the consumer of an ad-hoc query. It has no group.
     pub(crate) async fn consumer(&self) -> Result<Consumer> {
         let client_id = self.properties.get("client.id").map_or(CLIENT_ID, String::as_str);
-        // It has a response of each broker in memory.
+        // Limit the fetch size, because the consumer buffers one response per broker.
         let builder = self.builder(ClientKind::Consumer, &[("client.id", client_id), ("fetch.max.bytes", "8388608")]);
         let config = consumer_config(builder).map_err(ClientError::from)?;
         Ok(Consumer::new(&config.with_call_timeout(self.settings.call_timeout)).await?)

@@ -71,7 +71,6 @@ pub fn command() -> Command {
     args::with_general_args(command).mut_args(|arg| if arg.get_id() == "profile" { arg.help(help) } else { arg })
 }
 
-/// Runs the command with the arguments after its name.
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let mut session = Session::of_process("ottla ui".to_owned(), Exit(2));
     let result = run(&mut session, words);
@@ -81,7 +80,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
 fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     let mut words = args::utf8(words)?;
     session.hide_secrets_of(&words);
-    // A profile that asks before changes does so in the page, and not on this terminal.
+    // Changes are confirmed in the browser, not on this terminal.
     words.insert(0, "--yes".to_owned());
     let options = Options::parse(command(), &words, false)?;
     session.default_to_local_broker();
@@ -140,7 +139,7 @@ fn words_of_clusters(session: &Session, options: &Options, words: Vec<String>) -
     if profiles.len() < 2 {
         return Ok(vec![words]);
     }
-    // The ids in the records of another cluster would mean other schemas.
+    // Schema ids are only valid for one cluster's registry.
     if session.variable(VARIABLE).is_some_and(|url| !url.trim().is_empty()) {
         return Err(Usage(format!("{VARIABLE} names the registry of one cluster; unset it, and write --schema-registry PROFILE=URL")));
     }

@@ -1,5 +1,4 @@
-//! Calls a route, under the rules that hold for all: a session, limits, previews, confirmations,
-//! and the log of changes.
+//! Dispatches routes, enforcing sessions, limits, previews, confirmations and change logging.
 
 use std::time::Duration;
 
@@ -28,20 +27,19 @@ use crate::work::{Local, Work};
 
 /// A file of 16 MB grows when it becomes a string of JSON.
 pub(crate) const MAX_BODY_BYTES: usize = 24 << 20;
-/// Each item takes far more memory than its text.
+/// The maximum number of JSON values in a request. Each takes far more memory than its text.
 const MAX_ITEMS: usize = 50_000;
 const MAX_REQUESTS: usize = 32;
 const MAX_STREAMS: usize = 16;
-/// How long a request waits for its turn.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Dispatcher {
-    /// The sessions of each cluster. The first is that of a request which names none.
+    /// The sessions of each cluster. The first cluster is the default.
     clusters: Vec<Sessions>,
     work: Work,
     requests: Turns,
     scans: Turns,
-    /// They have turns of their own, because they never end by themselves.
+    /// Live views have a separate limit, because they never end by themselves.
     live_views: Turns,
 }
 
@@ -159,7 +157,7 @@ impl Dispatcher {
         } else {
             self.work.start(make)
         }
-        answered.await.unwrap_or_else(|_| Err(Cause::Failed.because("the console has given up the request").advise("read its log")))
+        answered.await.unwrap_or_else(|_| Err(Cause::Failed.because("the console has cancelled the request").advise("read its log")))
     }
 
     async fn entry(
@@ -182,7 +180,7 @@ impl Dispatcher {
         })
     }
 
-    /// Tells nothing about the cluster to somebody who is not logged in, except the names to choose from.
+    /// Describes the session. An unauthenticated user gets only the cluster names.
     fn session(&self, sessions: &Sessions, visitor: Option<&Visitor>) -> Value {
         let (settings, is_in) = (&sessions.settings, visitor.is_some());
         let has_choice = self.clusters.len() > 1;
@@ -218,7 +216,7 @@ fn not_logged_in(sessions: &Sessions) -> Problem {
 
 fn taker(call: &Call, caller: &Caller, headers: &HeaderMap) -> Taker {
     let settings = &call.clients().settings;
-    // Without a login nobody has checked the key.
+    // The session key is verified only in token mode.
     let key = headers.get("x-ottla-key").filter(|_| settings.login == Login::Token).and_then(|key| key.to_str().ok());
     match &call.clients().login {
         Some(login) => Taker::User(settings.name().to_owned(), login.user.clone()),
@@ -245,7 +243,7 @@ async fn run(route: &Route, call: &Call, caller: &Caller) -> Result<Response<Byt
             pins::check_cluster(call).await?;
             Ok(response(change(route, call, caller, plan(call).await?).await?.to_string(), &[]))
         }
-        Handler::Entry | Handler::Stream(_) => Err(Cause::Failed.because("this route has no plain answer")),
+        Handler::Entry | Handler::Stream(_) => Err(Cause::Failed.because("this route has no JSON response")),
     }
 }
 

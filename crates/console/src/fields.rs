@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::problem::{Cause, Problem, Result};
 
-/// Kafka's protocol has no longer names.
+/// The longest string that the Kafka protocol allows.
 const MAX_NAME_BYTES: usize = i16::MAX as usize;
 
 pub(crate) fn wrong(field: &str, expected: &str) -> Problem {
@@ -75,14 +75,14 @@ pub(crate) trait Fields {
         }
     }
 
-    /// Reads one of the words. The first is the default.
+    /// Reads a field that must be one of `words`. The first is the default.
     fn choice(&self, field: &str, words: &[&'static str]) -> Result<&'static str> {
         let given = self.maybe_text(field)?;
         let found = words.iter().find(|word| given.is_none_or(|given| given == **word));
         found.copied().ok_or_else(|| wrong(field, &format!("one of {}", words.join(", "))))
     }
 
-    /// Reads one of the words, without a default.
+    /// Like `choice`, but the field is required.
     fn word(&self, field: &str, words: &[&'static str]) -> Result<&'static str> {
         self.text(field)?;
         self.choice(field, words)
@@ -122,12 +122,12 @@ impl Fields for Value {
     }
 }
 
-/// Returns a string of a service's answer, or an empty one.
+/// Returns the JSON string, or "" for any other value.
 pub(crate) fn text_in(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Returns the items of a service's answer, or none.
+/// Returns the JSON array's items, or none for any other value.
 pub(crate) fn items_in(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }

@@ -24,18 +24,18 @@ fn record(topic: &str, key: &[u8], value: &[u8]) -> ConsumerRecord {
     }
 }
 
-/// Returns a cursor as the console would write it, if it is one.
+/// Parses a cursor and formats it again.
 pub fn cursor(text: &str) -> Option<String> {
     Cursor::parse(text).map(|cursor| cursor.to_string())
 }
 
-/// Returns whether a filter finds a record, or why it is refused.
+/// Returns whether a filter matches a record, or why the filter is invalid.
 pub fn finds(filter: &Value, key: &[u8], value: &[u8]) -> Result<bool, String> {
     let (searches, record) = (filter::searches(filter, Format::AUTO).map_err(|problem| problem.message)?, record("t", key, value));
     Ok(searches.iter().all(|search| Lens::new(None, Some(search)).finds(&record)))
 }
 
-/// Returns the key and the value of a record as they may be shown.
+/// Returns the redacted key and value of a record.
 pub fn shown(topic: &str, key: &[u8], value: &[u8]) -> [Vec<u8>; 2] {
     let record = record(topic, key, value);
     let record = secrets::hidden(&record).unwrap_or(record);

@@ -1,17 +1,16 @@
-//! The web console: a server for the page in `assets`, and the JSON API that `assets/api.js`
-//! describes.
+//! The web console: serves the UI in `assets` and the JSON API that `assets/api.js` describes.
 //!
 //! | File | Job |
 //! |---|---|
-//! | `command`, `beside`, `settings` | `ottla ui`, `ottla serve --with ui`, and what they choose |
-//! | `server`, `assets`, `sessions` | who gets an answer |
-//! | `routes`, `dispatch`, `pins`, `turns` | the table of routes, and the rules that hold for all of them |
+//! | `command`, `colocated`, `settings` | `ottla ui`, `ottla serve --with ui`, and their settings |
+//! | `server`, `assets`, `sessions` | HTTP, static files and authentication |
+//! | `routes`, `dispatch`, `pins`, `permits` | the route table, and the checks for all routes |
 //! | `api` | one module for each page |
-//! | `call`, `fields`, `list`, `plan`, `problem` | what a route gets, and what it answers |
-//! | `snapshot` | the lists of one principal, renewed in the background |
-//! | `records` | scans, filters, records as text, and where new ones belong |
+//! | `call`, `fields`, `list`, `plan`, `problem` | requests, responses and errors |
+//! | `snapshot` | each principal's cached cluster state, refreshed in the background |
+//! | `records` | scans, filters, rendering and partitioning |
 //! | `internal` | the parsers, for property tests and the fuzzer |
-//! | `clients`, `rest`, `work` | the connections of one principal, and the threads that use them |
+//! | `clients`, `rest`, `work` | each principal's connections, and the worker threads |
 //!
 //! Invariant: addresses and client settings come only from `settings`, never from a request.
 //! Invariant: a route reaches a cluster or a service only through its visitor's `Clients`, which

@@ -12,10 +12,9 @@ use crate::problem::Result;
 pub(crate) const DEFAULT_ROWS: usize = 50;
 pub(crate) const MAX_ROWS: usize = 500;
 
-/// What a row is sorted by.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub(crate) enum Key<'a> {
-    /// It comes last in both directions.
+    /// Sorts last in both directions.
     Unknown,
     Number(f64),
     Text(&'a str),
@@ -31,7 +30,7 @@ impl Key<'_> {
     }
 }
 
-/// Returns the key of a row's field, or `None` if no list is sorted by that.
+/// Returns a row's sort key for a column, or `None` if the column is not sortable.
 pub(crate) type Keys<T> = for<'a> fn(&'a T, &str) -> Option<Key<'a>>;
 
 pub(crate) struct Page<'a, T> {

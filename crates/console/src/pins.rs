@@ -1,8 +1,6 @@
-//! Ties a change to the cluster and to the topics of its preview. A name does not do that, because a
-//! topic can be deleted and created again while the user reads.
+//! Pins a change to the cluster id and topic ids of its preview, since topics can be recreated.
 //!
-//! A preview hands the ids out in `pinned`, and the page sends that back. A request without it has
-//! had no preview.
+//! A preview returns the ids in `pinned`, and the browser sends them back to apply the change.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +17,7 @@ fn outdated(what: String) -> Problem {
     Cause::NotFound.because(what).advise("nothing was changed; look at a new preview")
 }
 
-/// Two profiles may name one cluster with different rights, and two clusters may have one id.
+/// Identifies the cluster by profile and id: profiles can share a cluster, and clusters an id.
 async fn cluster(call: &Call) -> Result<String> {
     let id = call.admin().await?.cluster().metadata().cluster_id.clone().unwrap_or_default();
     Ok(format!("{} {id}", call.clients().settings.name()))
@@ -41,7 +39,7 @@ async fn ids(call: &Call, names: impl Iterator<Item = &String>) -> Result<Map<St
     Ok(ids)
 }
 
-/// Adds the cluster and these topics to what a preview hands out.
+/// Adds the ids of the cluster and these topics to a preview's `pinned`.
 pub(crate) async fn add(call: &Call, topics: &BTreeSet<String>, pinned: &mut Value) -> Result<()> {
     let mut found = ids(call, topics.iter().filter(|name| call.first_id(name).is_none())).await?;
     found.extend(topics.iter().filter_map(|name| Some((name.clone(), call.first_id(name)?.into()))));
@@ -64,7 +62,7 @@ pub(crate) async fn check_topics(call: &Call, topics: &BTreeSet<String>) -> Resu
     }
     match ids(call, shown.keys()).await?.iter().find(|(name, id)| shown[*name] != **id) {
         Some((name, _)) if shown[name] == NONE => Err(outdated(format!("topic '{name}' was created after the preview"))),
-        Some((name, _)) => Err(outdated(format!("the topic '{name}' of the preview was deleted, and the name may be another's now"))),
+        Some((name, _)) => Err(outdated(format!("the topic '{name}' of the preview was deleted, and may have been recreated"))),
         None => Ok(()),
     }
 }

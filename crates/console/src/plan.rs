@@ -1,4 +1,4 @@
-//! A change that was checked, and that the user sees before it is made.
+//! A validated change, which the user previews before it is applied.
 //!
 //! Invariant: making a plan changes nothing. Only `apply` does, and only `dispatch` awaits it.
 
@@ -16,17 +16,17 @@ use crate::work::Local;
 const MAX_ROWS: usize = 1000;
 
 pub(crate) struct Plan<'a> {
-    /// They go into the log, so they have no secret and no content of a record.
+    /// The description. It is logged, so it must not contain secrets or record contents.
     pub(crate) sentences: Vec<String>,
     warnings: Vec<String>,
     command: String,
-    /// What the user must type.
+    /// The text that the user must type to confirm.
     pub(crate) confirm: Option<String>,
     table: Value,
     pinned: Value,
-    /// The topics to which `pins` ties it.
+    /// The topics that must not be recreated between preview and apply (see `pins`).
     pub(crate) topics: BTreeSet<String>,
-    /// Returns what has happened.
+    /// Applies the change and returns a summary.
     pub(crate) apply: Local<'a, Result<String>>,
 }
 
@@ -45,14 +45,13 @@ impl<'a> Plan<'a> {
         Plan { confirm: name.into().map(str::to_owned), ..self }
     }
 
-    /// Ties the change to these topics.
+    /// Pins the change to the ids of these topics.
     pub(crate) fn about<'t>(mut self, topics: impl IntoIterator<Item = &'t str>) -> Plan<'a> {
         self.topics.extend(topics.into_iter().map(str::to_owned));
         self
     }
 
-    /// Ties the change to a topic. If a service keeps that, it warns of this first of all, and asks
-    /// for the topic's name.
+    /// Pins the change to a topic. An internal topic adds a leading warning and needs confirmation.
     pub(crate) fn touching(mut self, topic: &str, keeper: Option<Keeper>) -> Plan<'a> {
         if let Some(keeper) = keeper {
             self.warnings.insert(0, sentence(&keeper.warning(topic)));
@@ -69,13 +68,13 @@ impl<'a> Plan<'a> {
         Plan { table: json!({"columns": columns, "rows": rows}), ..self }
     }
 
-    /// Hands out the offsets of the preview. The page sends them back, and `Call::pinned` reads them.
+    /// Pins the previewed offsets. The browser sends them back, and `Call::pinned` reads them.
     pub(crate) fn pinning(self, offsets: Vec<(TopicPartition, i64)>) -> Plan<'a> {
         let pinned = offsets.iter().map(|(partition, offset)| (partition.to_string(), long(*offset))).collect();
         Plan { pinned, ..self }.about(offsets.iter().map(|(partition, _)| partition.topic.as_str()))
     }
 
-    /// Hands out something else that the preview has found, and that may be different a moment later.
+    /// Pins another previewed value that may change before the plan is applied.
     pub(crate) fn pinning_value(mut self, name: &str, value: impl Into<Value>) -> Plan<'a> {
         self.pinned[name] = value.into();
         self
@@ -89,7 +88,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Returns a flag with its value, after a blank.
+/// Formats a CLI flag and its value, with a leading space.
 pub(crate) fn flag(name: &str, value: impl ToString) -> String {
     let value = value.to_string();
     format!(" --{name}{}{}", if value.starts_with('-') { "=" } else { " " }, shell_word(&value))

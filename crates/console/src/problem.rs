@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 pub(crate) type Result<T> = std::result::Result<T, Problem>;
 
-/// `assets/api.js` explains each.
+/// The kind of error. `assets/api.js` documents each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     Login,
@@ -27,11 +27,11 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
-    /// Returns its name, its status, and the advice for a problem that has none of its own.
+    /// Returns the name, HTTP status and default hint.
     fn facts(self) -> (&'static str, u16, &'static str) {
         match self {
             Cause::Login => ("login", 401, "Log in again."),
-            Cause::Denied => ("denied", 403, "Ask an administrator for the right. The Access page shows which rule decides."),
+            Cause::Denied => ("denied", 403, "Ask an administrator for permission. The Access page shows which ACL applies."),
             Cause::ReadOnly => ("readOnly", 403, "Use a console that was started without --read-only or a read-only profile."),
             Cause::Unreachable => ("unreachable", 502, "Start the brokers, or check their address and advertised.listeners."),
             Cause::Absent => ("absent", 404, "Name it when you start the console."),
@@ -53,11 +53,11 @@ pub(crate) struct Problem {
     pub(crate) cause: Cause,
     pub(crate) message: String,
     advice: String,
-    /// The part of the request's text that is to blame, in the UTF-16 units that a page counts.
+    /// The error's range in the request's text, in UTF-16 units as in JavaScript.
     pub(crate) place: Option<Range<usize>>,
 }
 
-/// Turns a clause of a tool into a sentence. A first word that may be a name keeps its case.
+/// Turns a CLI error into a sentence. A first word that may be a name keeps its case.
 pub(crate) fn sentence(clause: &str) -> String {
     let mut text: String = clause.trim().chars().take(2000).collect();
     if text.split([' ', ',', ';']).next().is_some_and(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase())) {
@@ -70,7 +70,7 @@ pub(crate) fn sentence(clause: &str) -> String {
 }
 
 impl Problem {
-    /// Returns a tool's failure that is the user's mistake.
+    /// Converts a CLI failure into an invalid-request error.
     pub(crate) fn invalid(Failure { message, advice, .. }: Failure) -> Problem {
         advice.into_iter().fold(Cause::Invalid.because(message), Problem::advise)
     }
@@ -79,7 +79,7 @@ impl Problem {
         Problem { advice: sentence(advice.as_ref()), ..self }
     }
 
-    /// Says first what is missing because of this problem.
+    /// Prefixes the message with the data that is missing because of this error.
     pub(crate) fn of(self, missing: &str) -> Problem {
         Problem { message: format!("{} {}", sentence(missing), self.message), ..self }
     }
@@ -111,7 +111,7 @@ impl From<ClientError> for Problem {
             _ if error.is_unsupported_version() => Cause::Unsupported.because(text),
             (_, Some(code)) if code.name().ends_with("AUTHORIZATION_FAILED") => {
                 let of = code.name().trim_end_matches("_AUTHORIZATION_FAILED").replace('_', " ").to_lowercase();
-                Cause::Denied.because(format!("the ACLs do not give this user the right on the {of}"))
+                Cause::Denied.because(format!("the ACLs do not give this user permission on the {of}"))
             }
             (_, Some(ErrorCode::SecurityDisabled)) => Cause::Unsupported
                 .because("the brokers have no authorizer, so everybody may do everything")
@@ -150,7 +150,7 @@ impl From<SerdesError> for Problem {
 
 impl From<Failure> for Problem {
     fn from(Failure { message, advice, .. }: Failure) -> Problem {
-        // Some tools have turned the brokers' refusal into text.
+        // Some tools report authorization errors only as text.
         let lower = message.to_lowercase();
         let cause = if lower.contains("authorization failed") || lower.contains("not authorized") { Cause::Denied } else { Cause::Failed };
         advice.into_iter().fold(cause.because(message), Problem::advise)
@@ -180,9 +180,9 @@ fn client_error<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a 
     }
 }
 
-/// Returns the result of a call that has asked about one thing.
+/// Extracts the only result of an admin call.
 pub(crate) fn only<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<T> {
-    Ok(results.into_values().next().ok_or_else(|| Cause::Failed.because("the brokers have left the request out of their answer"))??)
+    Ok(results.into_values().next().ok_or_else(|| Cause::Failed.because("the brokers' response has no result for this request"))??)
 }
 
 /// Fails if a call has failed for one of its items, and says whether others have succeeded.

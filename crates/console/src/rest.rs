@@ -1,4 +1,4 @@
-//! Sends requests to the REST interface of a service, with one visitor's login.
+//! A REST client for Connect and SQL servers, with one user's credentials.
 
 use std::time::Duration;
 
@@ -20,11 +20,11 @@ use crate::settings::{Credentials, Service};
 
 const LIMITS: Limits =
     Limits { connect_timeout: Duration::from_secs(5), response_timeout: Duration::from_secs(25), response_bytes: 16 << 20 };
-/// How often a request is repeated that a rebalance of Connect has kept from having any effect.
+/// The maximum retries of a request that Connect rejects during a rebalance.
 const REBALANCE_RETRIES: usize = 25;
 
 pub(crate) struct Rest {
-    /// The service's name in a sentence.
+    /// The service's display name, for messages.
     name: &'static str,
     service: Service,
     http: HttpClient,
@@ -32,7 +32,7 @@ pub(crate) struct Rest {
     checks_logins: OnceCell<()>,
 }
 
-/// The right to change something at a service. Only `Clients` hands it out.
+/// A handle for mutating requests. Only `Clients` creates it.
 pub(crate) struct Changing<'a>(pub(crate) &'a Rest);
 
 impl Changing<'_> {
@@ -63,15 +63,14 @@ impl Rest {
         &self.service.url
     }
 
-    /// Fails if the service answers `path` without a login. It works with its own rights in the
-    /// cluster, and would lend them to every user.
+    /// Fails if the service serves `path` unauthenticated, as every user would get its permissions.
     pub(crate) async fn require_login_at(&self, path: &str) -> Result<()> {
         let probe = || async {
             let request = Request::get(format!("{}{path}", self.url())).body(Bytes::new()).map_err(|error| self.unreachable(&error))?;
             match self.http.send(request).await.map_err(|error| self.unreachable(&error))?.status() {
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Ok(()),
                 _ => Err(Cause::Denied
-                    .because(format!("{} asks for no login, so it cannot hold you to your own rights", self.name))
+                    .because(format!("{} asks for no login, so it cannot enforce your permissions", self.name))
                     .advise("give it a password file with the users who may use it")),
             }
         };
@@ -82,7 +81,7 @@ impl Rest {
         self.send(Method::GET, path, None).await
     }
 
-    /// Sends a request that has a body, and changes nothing all the same.
+    /// Sends a read-only request that has a body.
     pub(crate) async fn ask(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
         self.send(method, path, Some(body)).await
     }
@@ -145,8 +144,7 @@ impl Rest {
 }
 
 impl Lines {
-    /// Returns the whole lines that have arrived next, or `None` at the end. A caller may drop the
-    /// future without losing any.
+    /// Returns the next complete lines, or `None` at the end. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         while let Some(frame) = self.body.frame().await {
             let broken = |_| Cause::Unreachable.because("the service has ended the response early").advise("check that it still runs");

@@ -1,5 +1,4 @@
-//! The table of all routes. `assets/api.js` describes their requests and answers, and the tests of
-//! the console's rules walk this table.
+//! The route table, which the security tests iterate over. `assets/api.js` documents each route.
 
 use std::sync::LazyLock;
 
@@ -15,7 +14,7 @@ use crate::work::Local;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It needs no session, and reads nothing of a cluster.
+    /// A route that needs no session and reads no cluster data.
     Entry,
     Read,
     Stream,
@@ -62,7 +61,7 @@ impl Route {
         expanded.chain([of_changes]).flat_map(str::split_whitespace)
     }
 
-    /// Lets a request have records, schemas or the offsets of many partitions in it.
+    /// Raises the body size limit, for requests with records, schemas or many offsets.
     const fn large(self) -> Route {
         Route { body_bytes: 24 << 20, ..self }
     }
@@ -70,7 +69,7 @@ impl Route {
 
 /// The routes as the server looks them up: by their names, which are their paths below `/api/`.
 static TABLE: LazyLock<Vec<routes::Route<&Route>>> = LazyLock::new(|| {
-    // A change also has a preview, so `dispatch` writes its line.
+    // `dispatch` logs changes itself, because the same route also serves previews.
     let rules = |route: &Route| if matches!(route.kind(), Kind::Change | Kind::Entry) { MAY_CHANGE } else { READS };
     ROUTES.iter().map(|route| routes::route("POST", route.name, rules(route), route)).collect()
 });

@@ -1,4 +1,4 @@
-//! The console's port: it serves the page and its API.
+//! The console's HTTP server, for the UI and its API.
 
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ struct Console {
     dispatcher: Dispatcher,
 }
 
-/// Opens the port. It asks nothing of the cluster, so it also starts while that is down.
-/// `others` are further clusters to serve. `token` is that of the link, if one has been printed already.
+/// Starts listening, even if the cluster is down. `others` are additional clusters, and `token` is
+/// the login link's token, if one has been printed already.
 pub(crate) async fn start(mut settings: Settings, others: Vec<Settings>, token: Option<Secret>) -> anyhow::Result<Running> {
     let socket = http_server::bind(&settings.endpoint.host, settings.endpoint.port, &settings.endpoint.url()).await?;
     settings.endpoint.port = socket.local_addr()?.port();
@@ -56,7 +56,7 @@ pub(crate) async fn start(mut settings: Settings, others: Vec<Settings>, token: 
     Ok(Running::until_stopped(Ready { line, url, topics: Vec::new(), token: Some(token) }, stop))
 }
 
-/// The pages of other origins include those of the other ports of localhost.
+/// Returns the HTTP options. Other ports of localhost count as foreign origins.
 fn options(Settings { endpoint, origins, login, .. }: &Settings) -> Options {
     let own = origins.iter().filter_map(|origin| origin.parse::<Uri>().ok()?.host().map(str::to_owned)).chain([endpoint.host.clone()]);
     let pages = Pages { origins: origins.clone(), are_guarded: *login == Login::Password && endpoint.tls.is_some() };
@@ -81,7 +81,7 @@ fn sessions_of(first: &Arc<Settings>, others: Vec<Settings>, work: &Work, token:
     Ok(all)
 }
 
-/// Finds the mistakes in the client's properties before a visitor does.
+/// Validates the client properties at startup.
 fn check_client(settings: &Arc<Settings>) -> Result<()> {
     let anybody = Credentials { user: "user".to_owned(), password: Secret::new("password") };
     let clients = if settings.login == Login::Password { Clients::of_user(settings, &anybody, "PLAIN")? } else { Clients::own(settings) };
@@ -143,7 +143,7 @@ impl Api for Console {
         protected(response)
     }
 
-    /// The console has no metrics, so it looks for that path among its files too.
+    /// The console has no metrics endpoint, so that path is looked up as a static file too.
     fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
         (!endpoint::is_probe(path)).then(|| routes::find(method, path).map_or(READS, |route| route.rules))
     }

@@ -1,8 +1,8 @@
-//! Who is logged in.
+//! Login sessions.
 //!
 //! A session has two secrets. The cookie is hidden from scripts, but browsers send a cookie of
 //! localhost to every port, so any other local server learns it. The key is in a header, which only
-//! a page of this origin can send. Invariant: neither opens anything alone.
+//! a page of this origin can send. Invariant: neither grants access alone.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,13 +25,13 @@ use crate::snapshot::Sampler;
 use crate::work::Work;
 
 const MAX_SESSIONS: usize = 256;
-/// For one principal. A further login ends the session that was used least recently.
+/// The session limit per principal. Another login evicts the least recently used session.
 const MAX_OWN_SESSIONS: usize = 32;
-/// Each has a snapshot.
+/// Limited because each user has a cluster snapshot in memory.
 const MAX_USERS: usize = 32;
 const EXPIRES_AFTER: Duration = Duration::from_secs(12 * 3600);
 
-/// Somebody who is in.
+/// An authenticated user.
 #[derive(Clone)]
 pub(crate) struct Visitor {
     pub(crate) sampler: Arc<Sampler>,
@@ -48,7 +48,7 @@ struct Session {
 }
 
 impl Session {
-    /// A user may have several passwords, and so several samplers.
+    /// Returns the user name. One user can have several samplers, one for each password.
     fn user(&self) -> Option<&str> {
         self.sampler.clients.login.as_ref().map(|login| login.user.as_str())
     }
@@ -69,7 +69,7 @@ pub(crate) struct Sessions {
     pub(crate) settings: Arc<Settings>,
     token: Secret,
     work: Work,
-    /// It has the port, so that two consoles do not replace each other's cookie.
+    /// Includes the port, so that two consoles do not overwrite each other's cookie.
     cookie_name: String,
     /// The console's own principal, unless users log in.
     own: Option<Arc<Sampler>>,
@@ -84,7 +84,7 @@ pub(crate) fn random() -> Result<Secret> {
 }
 
 impl Sessions {
-    /// `number` counts the console's clusters, which share only the token.
+    /// `number` is the cluster's index in this console. Clusters share only the token.
     pub(crate) fn new(settings: Arc<Settings>, work: Work, token: Secret, number: usize) -> Result<Sessions> {
         let number = if number == 0 { String::new() } else { format!("-{number}") };
         Ok(Sessions {
@@ -118,7 +118,7 @@ impl Sessions {
 
     pub(crate) async fn log_in(&self, request: &Value, caller: &Caller) -> Result<Ticket> {
         let text = |name: &str| request[name].as_str().unwrap_or_default();
-        // A field that is not checked must not give a guesser a new turn.
+        // Ignore `user` in token mode, or varying it would bypass the login throttle.
         let (user, secret) = if self.own.is_some() { ("", text("token")) } else { (text("user"), text("password")) };
         if !user.is_empty() {
             caller.set_user(user);
@@ -154,7 +154,7 @@ impl Sessions {
             if self.settings.login == Login::None || self.token.matches(request.text("token")?.as_bytes()) {
                 return Ok(Arc::clone(own));
             }
-            return Err(Cause::Login.because("this link is not the console's").advise("open the one that ottla printed at its last start"));
+            return Err(Cause::Login.because("this link's token is not valid for this console").advise("open the one that ottla printed at its last start"));
         }
         let login = Credentials { user: request.name("user")?.to_owned(), password: Secret::new(request.name("password")?) };
         let clients = Clients::log_in(&self.settings, &login).await?;

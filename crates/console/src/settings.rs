@@ -1,4 +1,4 @@
-//! What the person who starts the console chooses. No request changes any of it.
+//! The console's startup settings. No request can change them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,12 +22,12 @@ pub(crate) type Properties = BTreeMap<String, String>;
 /// Fails if a profile forbids changes to the services of the cluster with this id.
 pub(crate) type ServiceGuard = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
-/// How a visitor gets in.
+/// How users authenticate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Login {
     /// By the token in the printed link, and then with the console's own credentials.
     Token,
-    /// As a user of the cluster.
+    /// With a Kafka user name and password.
     Password,
     None,
 }
@@ -41,9 +41,9 @@ pub(crate) struct Credentials {
 /// The REST interface of a service.
 #[derive(Clone)]
 pub(crate) struct Service {
-    /// Without a slash at its end.
+    /// The base URL, without a trailing slash.
     pub(crate) url: String,
-    /// The `ssl.truststore.*` properties. A client certificate would be a login, so it has none.
+    /// The `ssl.truststore.*` properties. A client certificate is excluded as a credential.
     pub(crate) trust: Properties,
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) own_login: Option<Credentials>,
@@ -60,7 +60,7 @@ impl Service {
     }
 }
 
-/// Those of one cluster. All clusters of a console have the same port, login and origins.
+/// The settings of one cluster. All clusters share the port, login mode and origins.
 pub(crate) struct Settings {
     pub(crate) endpoint: Endpoint,
     pub(crate) login: Login,
@@ -76,14 +76,14 @@ pub(crate) struct Settings {
     pub(crate) asks_first: bool,
     pub(crate) is_read_only: bool,
     pub(crate) allows_connectors: bool,
-    /// The registry with the console's own login, and its address for the logins of users.
+    /// The console's own registry client, and the address for per-user clients.
     pub(crate) registry: Option<(Registry, Service)>,
     pub(crate) connect: Option<Service>,
     pub(crate) sql: Option<Service>,
 }
 
 impl Settings {
-    /// Returns what the page calls the cluster.
+    /// Returns the cluster's display name.
     pub(crate) fn name(&self) -> &str {
         self.profile.as_deref().unwrap_or(self.bootstrap_servers())
     }
@@ -122,7 +122,7 @@ pub(crate) fn origin_of(url: &str) -> anyhow::Result<String> {
     Ok(format!("{scheme}://{}", address.trim_end_matches(if scheme == "http" { ":80" } else { ":443" })))
 }
 
-/// Returns the port at `HOST:PORT`, which has TLS if there are `ssl.*` properties.
+/// Returns the listener at `HOST:PORT`, which has TLS if there are `ssl.*` properties.
 pub(crate) fn endpoint(listen: &str, tls: Properties) -> anyhow::Result<Endpoint> {
     let scheme = if tls.is_empty() { "http" } else { "https" };
     let mut keys = Keys(tls);

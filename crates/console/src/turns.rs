@@ -1,6 +1,6 @@
 //! Limits how much work of one kind runs at once.
 //!
-//! Invariant: whatever others hold, a visitor gets [`ASSURED`] turns. So nobody can use up a limit.
+//! Invariant: each user can always get [`ASSURED`] permits, so nobody can starve the others.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,13 +11,12 @@ use tokio::sync::watch;
 use crate::problem::{Cause, Result};
 
 const ASSURED: usize = 2;
-/// The number of visitors whose assured turns may exceed a limit. A cluster has no more users.
+/// How many users' guaranteed permits may exceed a limit. It equals a cluster's user limit.
 const VISITORS: usize = 32;
 
-/// Who takes turns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Taker {
-    /// A cluster's name and a user's. Users get only half of the turns, however many sessions they have.
+    /// A cluster and user name. A user gets at most half of the permits, across all sessions.
     User(String, String),
     /// The key of a session with the console's own rights.
     Session(String),
@@ -29,12 +28,12 @@ type Held = watch::Sender<BTreeMap<Taker, usize>>;
 
 pub(crate) struct Turns {
     most: usize,
-    /// What takes a turn, in the plural.
+    /// The plural noun for the limited work, for error messages.
     what: &'static str,
     held: Arc<Held>,
 }
 
-/// It is given back when it is dropped.
+/// A permit, released on drop.
 pub(crate) struct Turn(Arc<Held>, Taker);
 
 impl Turns {

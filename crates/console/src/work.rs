@@ -1,4 +1,4 @@
-//! Runs each request and each renewal on a thread of its own.
+//! Runs each request and each snapshot refresh on its own thread.
 //!
 //! A scan keeps a processor busy, and must not hold up a broker in the same process. The tools'
 //! futures and the filters also cannot move between threads.
@@ -10,7 +10,7 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-/// A future that stays on its thread.
+/// A boxed future that need not be `Send`.
 pub(crate) type Local<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 type Make = Box<dyn FnOnce() -> Local<'static, ()> + Send>;
@@ -33,7 +33,7 @@ impl Work {
         }));
     }
 
-    /// Starts work for which a stop waits.
+    /// Starts work that shutdown waits for.
     pub(crate) fn start_whole(&self, make: Make) {
         let running = self.0.subscribe();
         tokio::task::spawn_blocking(move || {

@@ -1,4 +1,4 @@
-//! What the REST API needs of the instance that it runs in.
+//! The interface between the REST API and the registry instance.
 
 use ottla_service::endpoint::Pending;
 use ottla_wire::internal::sync::RwLock;
@@ -30,8 +30,7 @@ pub(crate) enum WriteError {
     Failed(String),
 }
 
-/// The right to write. One turn exists at a time, and at its start the store has all records that
-/// any writer ever wrote or still can write.
+/// The exclusive write lock. Once it is held, the store has all records of all earlier writers.
 pub(crate) trait Turn: Send {
     /// Writes the records in their order, and returns when the store has them.
     fn write(&mut self, records: Vec<Record>) -> Pending<'_, Result<(), WriteError>>;
@@ -41,11 +40,11 @@ pub(crate) trait Turn: Send {
 pub(crate) trait Backend<S>: Send + Sync {
     fn store(&self) -> &RwLock<S>;
 
-    /// Waits for the right to write.
+    /// Acquires the write lock.
     fn turn(&self) -> Pending<'_, Result<Box<dyn Turn + '_>, WriteError>>;
 
-    /// Reads the topic up to its present end, so that what another instance has answered is known
-    /// here. It gives up after a short time, and callers at the same time share the work.
+    /// Reads the topic to its current end, to see writes that other instances have acknowledged. It
+    /// has a short timeout, and concurrent callers share the work.
     fn catch_up(&self) -> Pending<'_, ()>;
 
     /// Sends a request to the leader at `url`, and returns its response.
@@ -55,6 +54,5 @@ pub(crate) trait Backend<S>: Send + Sync {
         request: hyper::Request<bytes::Bytes>,
     ) -> Pending<'a, Result<hyper::Response<bytes::Bytes>, String>>;
 
-    /// Returns the ID of the Kafka cluster that holds the topic.
     fn kafka_cluster_id(&self) -> &str;
 }

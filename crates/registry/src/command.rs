@@ -1,4 +1,4 @@
-//! The two ways to run the registry: `ottla schema-registry`, and beside a broker.
+//! Runs the registry standalone (`ottla schema-registry`) or co-located with a broker.
 //!
 //! Standard output gets one line, when the instance answers look-ups. If it cannot start, standard
 //! error gets the reason in one line, and the exit code is 1.
@@ -44,7 +44,6 @@ fn start_boxed(surroundings: Surroundings) -> Pending<'static, Result<Running, S
     Box::pin(async { start_beside(surroundings).await.map_err(|error| advised(&error, "--with schema-registry=PORT")) })
 }
 
-/// Returns the command line of `ottla schema-registry`.
 pub fn command() -> Command {
     let option = |name: &'static str, value: &'static str, help: &'static str| Arg::new(name).long(name).value_name(value).help(help);
     let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help).action(ArgAction::SetTrue);
@@ -106,7 +105,7 @@ fn run(matches: &ArgMatches) -> anyhow::Result<()> {
     loggers::start(if is_json { LogFormat::Json } else { LogFormat::Text }, std::io::stderr).map_err(anyhow::Error::msg)?;
     open_files::raise_limit();
     let config = Config::new(properties(matches)?, matches.contains_id("file") || matches.get_flag("from-environment"), None)?;
-    // Slow work has threads of its own. For the rest, waking other threads would cost more than it.
+    // Slow work runs on separate threads. The rest is cheaper than waking another thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, matches.get_flag("until-stdin-ends")));
     runtime.shutdown_background();

@@ -1,9 +1,7 @@
-//! Elects the instance that writes, in the group and with the JSON of Confluent's registry, so that
-//! instances of both kinds can replace each other one by one.
+//! Leader election. It uses Confluent's group protocol, which allows a rolling migration.
 //!
-//! An instance is a static member named after its URL. After a crash it takes its old place at once,
-//! and need not wait for the end of its old session. The election only decides who should write:
-//! [`crate::writer`] keeps the topic right when two instances think that they do.
+//! Each instance is a static member named after its URL, so it rejoins right after a crash.
+//! [`crate::writer`] keeps the topic consistent even if two instances think that they lead.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -30,7 +28,6 @@ const DUPLICATE_URLS: i64 = 1;
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Who writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Leader {
     /// An election is going on.
@@ -43,11 +40,11 @@ pub(crate) enum Leader {
     Other {
         url: String,
     },
-    /// Nobody, for this reason.
+    /// There is no leader, for this reason.
     Nobody(String),
 }
 
-/// An instance as the others see it.
+/// An instance's advertised address and leader eligibility.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) scheme: String,
@@ -87,8 +84,8 @@ impl Identity {
         })
     }
 
-    /// Returns the `group.instance.id`. It contains all that an election depends on, because the
-    /// group holds none when a static member returns.
+    /// Returns the `group.instance.id`. It encodes all election inputs, because a returning static
+    /// member triggers no rebalance.
     fn instance_id(&self) -> String {
         let role = if self.is_eligible { "" } else { "-follower" };
         format!("{}-{}-{}{role}", self.scheme, self.host.replace(':', "_"), self.port)
@@ -129,13 +126,13 @@ impl Candidate {
     pub(crate) async fn run(mut self, cluster: Cluster, stop: BoxFuture<'_, ()>) {
         let mut group = Group::new(cluster.clone(), self.settings.clone());
         tokio::select! {
-            // The place in the group now belongs to the instance that has taken it.
+            // Another instance has fenced this member, so do not leave the group.
             () = group.work(&mut self) => return,
             () = stop => {}
         }
         self.leader.send_replace(Leader::Nobody("this instance has left the group".to_owned()));
         if !matches!(timeout(LEAVE_TIMEOUT, self.leave(&cluster)).await, Ok(Ok(()))) {
-            debug!("cannot leave the group; the other instances wait for the end of the session");
+            debug!("cannot leave the group; the other instances will wait for the session timeout");
         }
     }
 
@@ -212,7 +209,7 @@ impl GroupProtocol for Candidate {
     ) -> BoxFuture<'a, Result<(), Interruption>> {
         let assignment: Value = serde_json::from_slice(&assignment).unwrap_or_default();
         self.term += 1;
-        // The URL decides, because a member that has returned gets the assignment with its old id.
+        // Compare URLs, because a rejoined static member's assignment has its old member id.
         self.announce(match Identity::from_json(&assignment["master_identity"]).map(|leader| leader.url()) {
             _ if assignment["error"] == DUPLICATE_URLS => self.duplicate(),
             Some(url) if url == self.identity.url() => Leader::This { term: self.term },

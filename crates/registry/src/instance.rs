@@ -1,5 +1,4 @@
-//! One instance of the registry, as the REST API sees it: it writes if it leads, and otherwise
-//! passes the request on to the leader.
+//! A registry instance. It writes if it is the leader, and otherwise forwards to the leader.
 
 use std::time::Duration;
 
@@ -23,12 +22,11 @@ use crate::writer::{RENEWAL, Writer};
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The pause before a request is sent again to a leader that could not be reached.
 const FORWARD_PAUSE: Duration = Duration::from_millis(250);
-/// How long a leader relies on having caught up. It is less than a session, so a leader that was
-/// frozen and replaced catches up before it answers.
+/// How long a leader may skip catching up. It is below the session timeout, so a leader that was
+/// paused and replaced catches up before it responds.
 const TRUST: Duration = Duration::from_millis(500);
-/// The headers that concern only one connection.
 const OF_CONNECTION: [HeaderName; 5] = [header::CONNECTION, header::TRANSFER_ENCODING, header::EXPECT, header::UPGRADE, header::TE];
-/// The header in which an instance tells its leader for which cluster and topic a change is meant.
+/// The header that carries the target cluster and topic of a forwarded request.
 const MEANT_FOR: &str = "x-schemas-topic";
 
 pub(crate) struct Instance {
@@ -103,8 +101,7 @@ impl Instance {
         request.headers().get(MEANT_FOR).is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
     }
 
-    /// Sends a request to the leader. If nothing could be sent, it goes to the next leader, which
-    /// may be this instance.
+    /// Forwards a request. If it cannot be sent, tries the next leader, which may be this instance.
     async fn pass_on(&self, url: &str, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
         OF_CONNECTION.iter().for_each(|name| _ = request.headers_mut().remove(name));
         if let Some(topic) = self.topic_header() {
@@ -121,7 +118,7 @@ impl Instance {
                 }
                 Err(error) if error.kind == HttpErrorKind::Unreachable && Instant::now() < deadline => {}
                 Err(error) => {
-                    tracing::warn!("cannot pass a request on to the leader at {url}: {error}");
+                    tracing::warn!("cannot forward a request to the leader at {url}: {error}");
                     return Err(format!("{url}: {error}"));
                 }
             }
@@ -153,7 +150,7 @@ impl Backend<Store> for Instance {
             _ => None,
         };
         Box::pin(async move {
-            // A leader has answered all changes of its term itself, so it seldom needs to ask.
+            // The leader wrote all changes of its term itself, so it rarely needs to catch up.
             let now = Instant::now();
             let informed = *self.informed.lock();
             let is_informed = informed.is_some_and(|(known, at)| Some(known) == term && now < at + TRUST);

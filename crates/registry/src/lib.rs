@@ -3,8 +3,8 @@
 //! `rest` takes a request, `rules` decides on the state in `store`, `writer` appends the records,
 //! and `topic` reads them back. `election` finds the one instance that writes.
 //!
-//! Invariant: a change is answered after its records have come back from the topic.
-//! Invariant: no id is given twice.
+//! Invariant: a change is acknowledged only after its records are read back from the topic.
+//! Invariant: no schema id is assigned twice.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

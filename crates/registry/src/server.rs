@@ -33,7 +33,7 @@ const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 /// Returns when the instance has read the topic and answers look-ups. The election may take longer.
 pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
     config.warnings.iter().for_each(|warning| warn!("{warning}"));
-    // The ports come first, so that a start that cannot succeed creates no topic.
+    // Bind the ports first, so that a failed start creates no topic.
     let mut listeners = Vec::new();
     for endpoint in &mut config.listeners {
         let socket = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
@@ -176,7 +176,7 @@ impl Observed for Registry {
         Box::pin(std::future::ready(out.into_text()))
     }
 
-    // A restart cures nothing, and the memory of this process may be the last copy of the schemas.
+    // A restart would fix nothing, and this process may hold the last copy of the schemas.
     fn unhealthy(&self) -> Option<&'static str> {
         None
     }

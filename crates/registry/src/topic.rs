@@ -1,4 +1,4 @@
-//! The topic `_schemas`: what it must be like, and the task that applies its records to the store.
+//! Creates and checks the `_schemas` topic, and applies its records to the store.
 //!
 //! Invariant: the store has a record before [`Progress`] counts it.
 
@@ -23,12 +23,11 @@ use crate::store::Store;
 
 /// The producer id of all writers. It spells "ottla", and lies far above those that brokers give.
 pub(crate) const PRODUCER_ID: i64 = 0x6f74_746c_6100_0000;
-/// How long a fetch waits for new records.
 const POLL: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// After an attempt to catch up has timed out, look-ups do not wait for another for this long.
 const CATCH_UP_PAUSE: Duration = Duration::from_secs(5);
-/// How many batches a writer can look back for its own.
+/// The number of recent batches kept so that a writer can verify its own write.
 const REMEMBERED_BATCHES: usize = 16;
 /// Further skipped records are only counted, so that a topic full of them does not flood the log.
 const LOGGED_SKIPS: u64 = 100;
@@ -40,16 +39,15 @@ pub(crate) struct Stamp {
     pub(crate) sequence: i32,
 }
 
-/// What the reader has seen.
+/// The topic reader's position and status.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     /// The offset of the next record.
     pub(crate) offset: i64,
-    /// The stamp that follows the last batch of [`PRODUCER_ID`].
+    /// The epoch and sequence that follow the last batch of [`PRODUCER_ID`].
     pub(crate) next_stamp: Stamp,
     /// The first offset and the [`digest`] of the last batches of [`PRODUCER_ID`].
     pub(crate) batches: VecDeque<(i64, u64)>,
-    /// Why the last fetch has failed.
     pub(crate) trouble: Option<String>,
     /// Whether the reader has stopped for good, because of `trouble`.
     pub(crate) is_broken: bool,
@@ -68,8 +66,7 @@ pub(crate) struct Topic {
     pub(crate) store: RwLock<Store>,
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) skipped: AtomicU64,
-    /// Callers that came before this time need no attempt of their own to catch up, and share
-    /// this result.
+    /// The result of the last catch-up, shared by all callers that arrived before this time.
     caught_up: Mutex<(Instant, bool)>,
 }
 
@@ -213,8 +210,7 @@ impl Topic {
         Ok(())
     }
 
-    /// As [`Topic::reach_end`], but it soon gives up, and callers share one request. Returns whether
-    /// it has succeeded.
+    /// Like [`Topic::reach_end`], but brief and shared by callers. Returns `true` on success.
     pub(crate) async fn catch_up(&self) -> bool {
         let called = Instant::now();
         if self.progress.borrow().trouble.is_some() {

@@ -1,15 +1,14 @@
-//! Writes to the topic so that a change lands only on the state for which it was decided.
+//! Writes to the topic with compare-and-swap semantics, so that no change is based on stale state.
 //!
-//! An election cannot ensure that: a leader's write may be on its way, or its process frozen, while
-//! the group elects another. So the broker is the judge. All instances write as one idempotent
-//! producer, and a batch has the sequence number that follows the last batch that its writer had
-//! read *before it looked at the store*. The broker appends only the next sequence number, so a
-//! write is a compare-and-swap. If another batch came first, the broker refuses this one, or takes
-//! it for a repetition and returns the other's offset. A writer therefore reads what stands at the
-//! offset before it reports success. This needs no ACL beyond Write on the topic.
+//! An election cannot ensure that, because the old leader may be paused or have a write in flight.
+//! So all instances write as one idempotent producer. A batch has the sequence number after the
+//! last batch that its writer had read *before it looked at the store*, and the broker appends only
+//! the next number. If another batch came first, the broker rejects this one, or treats it as a
+//! duplicate and returns the other's offset. A writer therefore reads that offset back before it
+//! reports success. This needs no ACL beyond Write on the topic.
 //!
 //! A new leader, and one whose last write has no known outcome, first writes a NOOP. That uses up
-//! the sequence number of any write that is still on its way. If two instances both think that they
+//! the sequence number of any write that is still in flight. If two instances both think that they
 //! lead, each write still sees all earlier ones, and the loser of a race gets an error.
 //!
 //! Compaction keeps the last batch header of each producer that the broker remembers. A broker
@@ -38,7 +37,6 @@ pub(crate) const RENEWAL: Duration = Duration::from_secs(600);
 /// The last version of Produce that has a topic's name instead of its id.
 const LAST_BY_NAME: i16 = 12;
 
-/// What an instance knows of its own writes.
 pub(crate) struct Writer {
     timeout: Duration,
     /// The term and the time of the last write, unless the outcome of a later one is unknown.
@@ -47,9 +45,9 @@ pub(crate) struct Writer {
 
 enum Outcome {
     Written,
-    /// Another batch has taken the stamp.
+    /// Another batch has already used this sequence number.
     Overtaken,
-    /// The broker expects another stamp.
+    /// The broker expects a different epoch or sequence number.
     Refused,
 }
 
@@ -58,8 +56,7 @@ impl Writer {
         Writer { timeout, settled: None }
     }
 
-    /// Makes sure that the store has all that was written before, and that no earlier write can
-    /// still land. Returns the stamp for the next write.
+    /// Catches up and fences in-flight writes. Returns the epoch and sequence for the next write.
     pub(crate) async fn settle(&mut self, topic: &Topic, term: u64) -> Result<Stamp, WriteError> {
         if self.settled.is_none_or(|(settled, at)| settled != term || at.elapsed() >= RENEWAL) {
             self.settled = None;
@@ -69,7 +66,7 @@ impl Writer {
         Ok(topic.progress.borrow().next_stamp)
     }
 
-    /// Writes the records as one batch, and moves `stamp` behind it.
+    /// Writes the records as one batch, and advances `stamp` past it.
     pub(crate) async fn write(&mut self, topic: &Topic, stamp: &mut Stamp, records: &[Record]) -> Result<(), WriteError> {
         let settled = self.settled.take();
         match timeout(self.timeout, append(topic, *stamp, records, self.timeout)).await.map_err(|_| late(topic))?? {
@@ -89,7 +86,7 @@ fn late(topic: &Topic) -> WriteError {
     WriteError::Timeout
 }
 
-/// Writes a NOOP and reads it back. Another instance's NOOP with the same stamp does as well.
+/// Writes a NOOP and reads it back. Another instance's NOOP with the same sequence also suffices.
 async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
     let noop = [Record { key: Key::Noop.to_bytes(), value: None }];
     let mut stamp = topic.progress.borrow().next_stamp;

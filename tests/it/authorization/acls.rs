@@ -1,4 +1,4 @@
-//! The ACLs themselves, and what operators see of the decisions.
+//! Tests of ACL management, the audit log and authorizer metrics.
 
 use super::*;
 

@@ -1,5 +1,4 @@
-//! A request of every API, with the least rights that it needs, in the order in which the node asks
-//! for them. Source: `KafkaApis`, `ControllerApis`.
+//! A request for each API with its minimal ACLs, in check order (`KafkaApis`, `ControllerApis`).
 
 use std::ops::RangeInclusive;
 
@@ -25,7 +24,7 @@ pub(super) struct Case {
     pub(super) versions: RangeInclusive<i16>,
     pub(super) is_on_brokers: bool,
     pub(super) rights: Vec<Right>,
-    /// The error without a right, if it is not the one for the right's resource.
+    /// The expected denial, if it differs from the resource type's usual error.
     pub(super) denial: Option<ErrorCode>,
     pub(super) call: Call,
 }
@@ -62,7 +61,7 @@ pub(super) fn transactional_records(producer_id: i64) -> Option<Records> {
     Some(batch_of(BatchBuilder::new(Compression::None).producer(producer_id, 0, 0).transactional(true), &["x"]).into())
 }
 
-/// The lists among these hide their items, and tokens belong to their owners.
+/// Requests that need no ACL: lists are filtered, and tokens are restricted to their owners.
 #[rustfmt::skip]
 fn for_everybody() -> Vec<Case> {
     vec![

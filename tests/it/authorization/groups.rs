@@ -47,7 +47,7 @@ fn a_regular_expression_matches_only_visible_topics() {
     assert_hidden_with_its_topics(&node, &request!(ConsumerGroupDescribeRequest { group_ids: "g" }), 1);
 }
 
-/// Takes all rights on topics from `alice`.
+/// Revokes all of `alice`'s topic ACLs, and checks that the group is hidden too.
 fn assert_hidden_with_its_topics(node: &Node, describe: &impl Request, version: i16) {
     assert_eq!(node.connect("alice").errors(describe, version), []);
     node.allow(&[read_group()]);

@@ -1,4 +1,4 @@
-//! A node with an authorizer. `admin` is a super user, and `alice` has the rights that a test gives her.
+//! Authorizer tests. `admin` is a super user, and `alice` has the ACLs that a test grants.
 
 #[macro_use]
 mod requests;
@@ -40,7 +40,7 @@ const ANY: i8 = 1;
 type Right = (AclOperation, Resource<'static>);
 
 struct Node {
-    /// Ends before `dir`, which it needs.
+    /// Declared before `dir`, so that it is dropped first.
     process: Option<Broker>,
     controller: SocketAddr,
     dir: TempDir,
@@ -144,7 +144,7 @@ fn log_in(address: SocketAddr, user: &str) -> Connection {
     connection
 }
 
-/// The ACL that gives `alice` a right.
+/// Returns the ACL that grants `alice` a permission.
 fn acl((operation, resource): Right) -> AclCreation {
     request!(AclCreation {
         resource_type = resource.resource_type.code(), resource_name: resource.name, resource_pattern_type = PatternType::Literal.code(),

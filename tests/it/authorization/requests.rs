@@ -1,7 +1,6 @@
 //! Writes a request in one line, without the types of its parts.
 
-/// `field: "text"` sets a text, `field[{ .. }, { .. }]` adds items to a list, and `field = value`
-/// sets anything else.
+/// `f: "text"` sets a string, `f[{ .. }]` adds list items, and `f = value` sets anything else.
 macro_rules! request {
     ($type:ty { $($fields:tt)* }) => {{
         let request = &mut <$type>::default();

@@ -1,4 +1,4 @@
-//! Requests that name allowed and denied topics together, and what a client learns about the latter.
+//! Tests of requests that mix allowed and denied topics, and of what they reveal.
 
 use test_support::connection::{fetch_request, only_partition, produce_request};
 use test_support::records::values;

@@ -1,4 +1,4 @@
-//! Every served API without rights, with the least rights, and with all.
+//! Calls every API with no ACLs, with the minimal ACLs, and with all.
 
 use ottla::broker::dispatch::SERVED;
 use ottla::protocol::acls::ResourceType;
@@ -82,7 +82,7 @@ fn each_right_is_needed_and_together_they_are_enough() {
     let node = Node::start(AUTHORIZER);
     assert_served_as_without_authorizer(&node, |case| {
         for &missing in &case.rights {
-            // The right to look, which most rights imply, must not pass for one of them.
+            // The describe permission, which most others imply, must not substitute for them.
             let weaker = match missing.0 {
                 Describe | ClusterAction | AlterConfigs => DescribeConfigs,
                 _ => Describe,

@@ -1,4 +1,4 @@
-//! Topics and configs over the wire: made, described, changed, refused, kept.
+//! Wire-level tests of the topic and config admin APIs.
 
 use std::time::Duration;
 
@@ -290,7 +290,7 @@ fn compaction_does_not_wait_for_the_other_work_on_logs() {
     connection.create_topic_with("t", 1, &configs);
     let deadline = std::time::Instant::now() + TIMEOUT;
     let mut produced = 0;
-    // A segment ends by the time between its records.
+    // Segments roll by the time span of their records.
     let mut timestamp = 1_700_000_000_000;
     while produced < 3 || connection.everything("t").len() == produced {
         assert!(std::time::Instant::now() < deadline, "nothing is compacted");
@@ -397,6 +397,6 @@ fn the_interval_between_assignments_of_groups_changes_without_a_restart() {
             }
         }
     };
-    // Each newcomer has the group assigned anew, at once.
+    // Each new member triggers a new assignment immediately.
     assert_eq!([join("a"), join("b"), join("c")], [2, 3, 4]);
 }

@@ -1,4 +1,4 @@
-//! Each API around the log: what it answers, at every version, and with which errors.
+//! Tests of the log-related APIs: their responses and errors at every version.
 
 use std::collections::BTreeSet;
 
@@ -201,7 +201,7 @@ fn a_refused_batch_is_answered_as_by_kafka() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     let good = batch(&["x"]);
-    // Two batches: Kafka keeps the text to itself, and has not looked at the log.
+    // For two batches, Kafka returns no error message and has not looked at the log.
     let twice = connection.produce("t", 0, [&good[..], &good[..]].concat().into(), 1);
     assert_eq!((code(twice.error_code), twice.error_message, twice.log_start_offset), (ErrorCode::InvalidRecord, None, -1));
     let mut old = good.to_vec();
@@ -278,7 +278,7 @@ fn a_long_poll_ends_when_data_arrives() {
     let (mut reader, mut writer) = (broker.connect(), broker.connect());
     writer.create_topic("t", 2);
     let mut request = fetch_request("t", 0, 0);
-    // Far longer than the test's patience: only data can end it.
+    // Far longer than the test's timeout, so only new data can complete the fetch.
     request.max_wait_ms = 10 * TIMEOUT.as_millis() as i32;
     reader.send(&request, 12);
     writer.produce("t", 1, batch(&["elsewhere"]), 1);
@@ -286,7 +286,7 @@ fn a_long_poll_ends_when_data_arrives() {
     let response = reader.receive::<FetchRequest>(12).expect("a response");
     assert_eq!(values(&only_partition(response)), [(0, "here".to_owned())]);
 
-    // More bytes than one record has: the second completes it.
+    // `min_bytes` exceeds one record, so the second record completes the fetch.
     request.topics[0].partitions[0].fetch_offset = 1;
     request.min_bytes = batch(&["one"]).len() as i32 + 1;
     reader.send(&request, 12);
@@ -353,7 +353,7 @@ fn fetch_says_per_partition_what_is_wrong() {
         let data = connection.fetch("t", 0, offset);
         assert_eq!((code(data.error_code), data.high_watermark), (ErrorCode::OffsetOutOfRange, -1));
     }
-    // An error is told at once, however long the client would wait.
+    // An error is returned immediately, regardless of `max_wait_ms`.
     let mut request = fetch_request("t", 0, 0);
     request.max_wait_ms = i32::MAX;
     for (epoch, expected) in [(0, ErrorCode::None), (99, ErrorCode::UnknownLeaderEpoch)] {

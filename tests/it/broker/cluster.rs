@@ -1,5 +1,4 @@
-//! What an operator asks of the whole cluster, over the wire: the quorum, features, credentials, elections, reassignments, loggers,
-//! metrics of clients, and what a node without security refuses.
+//! Tests of cluster admin APIs: quorum, features, SCRAM, elections, loggers and client metrics.
 
 use ottla::protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use ottla::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
@@ -254,7 +253,7 @@ fn log_levels_change_while_the_broker_runs() {
     assert_eq!(log_level(&mut connection, "ottla::broker").as_deref(), Some("DEBUG"));
     assert_eq!(log_level(&mut connection, "ottla::storage").as_deref(), Some("ERROR"));
     drop(broker.connect());
-    // The next connection's end is noted at DEBUG, and this answer comes after it only by chance: wait for the line.
+    // The close is logged at DEBUG, possibly after this response, so wait for the line.
     while !std::fs::read_to_string(&log).expect("a log").contains("connection closed") {
         assert_eq!(broker.connect().call(&ApiVersionsRequest::default(), 0).error_code, 0);
     }

@@ -1,4 +1,4 @@
-//! The listener for controllers of a node that is both, and what is served there.
+//! Tests of the controller listener on a combined broker and controller.
 
 use std::net::SocketAddr;
 
@@ -9,8 +9,7 @@ use test_support::connection::{Connection, produce_request};
 use test_support::ports::free_address;
 use test_support::records::batch;
 
-/// A node with the listeners of Kafka's example `server.properties`, on free ports, and the address
-/// of its controller.
+/// Starts a node with Kafka's example listeners on free ports. Returns its controller address.
 pub(crate) fn node() -> (tempfile::TempDir, Broker, SocketAddr) {
     let controller = free_address();
     let dir = tempfile::tempdir().expect("a temporary directory");

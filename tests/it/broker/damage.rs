@@ -1,5 +1,5 @@
-//! Damaged files, and what a broker that is started on them makes of them: of a log what lies before the damage, of everything that can
-//! be made anew all of it; where nothing can be done, one line, and nothing is touched.
+//! Tests of startup on corrupt files. A log is kept up to the corruption, derived files are
+//! rebuilt, and unrecoverable damage gives a one-line error without changing any file.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -70,7 +70,7 @@ fn batches(log: &Path) -> Vec<(Range<u64>, i64)> {
     batches.collect()
 }
 
-/// The log holds the first `count` records and goes on after them.
+/// Asserts that the log has the first `count` records and accepts new ones.
 fn holds(dir: &Path, count: i64, what: &str) {
     let broker = Broker::start_in(dir);
     let mut connection = broker.connect();
@@ -88,7 +88,7 @@ fn offset_at(connection: &mut Connection, timestamp: i64) -> i64 {
     connection.call(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 7).topics[0].partitions[0].offset
 }
 
-/// What `ottla serve` says on a directory that it must refuse, and leave as it is.
+/// Asserts that `ottla serve` rejects a directory without changing it. Returns the error.
 fn refused(dir: &Path) -> String {
     let before = files(dir);
     let mut command = command(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"]);
@@ -125,7 +125,7 @@ fn of_a_torn_or_zeroed_log_everything_before_the_damage_is_served() {
             _ => content[position as usize] ^= 1 << random.below(8),
         }
         fs::write(&log, content).expect("written");
-        // Of a batch the offset and the epoch lie outside its checksum; but offsets must follow each other.
+        // The CRC does not cover a batch's offset and epoch, but offsets must be consecutive.
         holds(&damaged, whole, &format!("seed {seed}: {} at {position}", log.display()));
         fs::remove_dir_all(damaged).expect("removed");
     }
@@ -214,7 +214,7 @@ fn a_damaged_metadata_log_is_cut_only_on_request_and_the_logs_that_it_no_longer_
     let metadata = dir.join("__cluster_metadata-0/00000000000000000000.log");
     let batches = batches(&metadata);
     let content = fs::read(&metadata).expect("read");
-    // From the last batch back to the first that is not of the node's start.
+    // Corrupt the last batches in turn, back to those that the node wrote at startup.
     for (place, _) in batches.iter().rev().take(3) {
         for zeroed in [false, true] {
             let damaged = dir.with_file_name("damaged");

@@ -31,7 +31,7 @@ fn alter(connection: &mut Connection, changes: &[(&str, i8, Option<&str>)]) -> (
     (ErrorCode::from_code(answer.error_code), answer.error_message)
 }
 
-/// The ports of the brokers that clients of this connection are told.
+/// Returns the broker ports that are advertised on this connection.
 fn told(connection: &mut Connection) -> Vec<i32> {
     connection.call(&MetadataRequest::default(), 12).brokers.iter().map(|broker| broker.port).collect()
 }

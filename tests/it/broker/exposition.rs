@@ -1,9 +1,8 @@
-//! Reads what `/metrics` answers as strictly as the formats' specifications put it, and fails on whatever
-//! breaks a rule.
+//! A strict parser for `/metrics`, which panics on any violation of the exposition formats.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A page of metrics: the value of each sample by its name and sorted labels, as in `name{a="1",b="2"}`.
+/// A scrape: each sample's value by name and sorted labels, as in `name{a="1",b="2"}`.
 #[derive(Debug, Default)]
 pub(super) struct Page {
     pub(super) samples: BTreeMap<String, f64>,
@@ -11,7 +10,7 @@ pub(super) struct Page {
     pub(super) families: BTreeMap<String, String>,
 }
 
-/// The endings that samples of a type have, in the text format; counters of OpenMetrics aside.
+/// Returns the sample name suffixes of a metric type, except for OpenMetrics counters.
 fn endings(kind: &str) -> &'static [&'static str] {
     match kind {
         "histogram" => &["_bucket", "_sum", "_count"],

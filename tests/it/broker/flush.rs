@@ -1,4 +1,4 @@
-//! `flush.messages` over the wire: what is answered before a sync, and the order of requests that share one.
+//! Tests of `flush.messages`: acknowledgements, and the order of requests that share an fsync.
 
 use std::time::Duration;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! What strangers send: each costs its sender the connection and nobody else anything.
+//! Tests that malformed input closes only the sender's connection.
 
 use ottla::protocol::codec::Request;
 use ottla::protocol::error_code::ErrorCode;
@@ -9,7 +9,7 @@ use test_support::records::{batch, values};
 
 use super::*;
 
-/// A connection that sends these bytes is closed; a second one, opened before, goes on.
+/// Asserts that these bytes close their connection, and that another connection still works.
 fn costs_only_its_sender(broker: &Broker, bytes: &[u8]) {
     let mut other = broker.connect();
     assert_eq!(other.call(&ApiVersionsRequest::default(), 0).error_code, 0);
@@ -56,7 +56,7 @@ fn a_torn_frame_is_dropped_and_a_huge_promise_costs_no_memory() {
     let broker = Broker::start();
     #[cfg(target_os = "linux")]
     let before = broker.peak_memory_mb();
-    // Each promises 100 MB and sends a few bytes.
+    // Each connection announces a 100 MB frame and sends only a few bytes.
     let mut liars: Vec<Connection> = (0..50).map(|_| broker.connect()).collect();
     for liar in &mut liars {
         liar.write(&100_000_000_u32.to_be_bytes());
@@ -90,7 +90,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
 fn bytes_behind_a_request_are_ignored() {
     let broker = Broker::start();
     let mut connection = broker.connect();
-    // Metadata version 1 for all topics and three bytes, which librdkafka 2.16 sends in its version 13.
+    // Metadata v1 with three trailing bytes, like those that librdkafka 2.16 sends in v13.
     connection.write(&frame_of(&[0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0]));
     assert_eq!(connection.read_frame().expect("an answer")[..4], [0, 0, 0, 1]);
     assert_eq!(connection.call(&MetadataRequest::default(), 1).error_code, 0);

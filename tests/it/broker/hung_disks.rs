@@ -1,5 +1,4 @@
-//! Disks that hang. A pipe in the place of a file stands for one: opening it blocks until its other
-//! end is opened.
+//! Tests of hung disks, simulated by replacing a file with a FIFO, which blocks when opened.
 
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
@@ -36,7 +35,7 @@ pub(crate) fn epoch_file(partition_dir: &Path) -> PathBuf {
     partition_dir.join("leader-epoch-checkpoint.tmp")
 }
 
-/// Lets the append go on that waits at the pipe. The returned end must stay open until it has.
+/// Unblocks the append that waits on the FIFO. Keep the returned file open until it is done.
 fn thaw(pipe: &Path) -> File {
     let aside = pipe.with_extension("pipe");
     std::fs::rename(pipe, &aside).expect("renamed");

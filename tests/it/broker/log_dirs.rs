@@ -17,7 +17,7 @@ fn move_to(connection: &mut Connection, path: &str, partitions: &[i32]) -> Vec<E
     response.results[0].partitions.iter().map(|it| ErrorCode::from_code(it.error_code)).collect()
 }
 
-/// Directory, partition, is it a future one.
+/// Returns (directory, partition, is future replica) for each replica.
 fn placed(connection: &mut Connection) -> Vec<(String, i32, bool)> {
     let response = connection.call(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4);
     let mut found = Vec::new();
@@ -37,7 +37,7 @@ fn a_replica_moves_while_clients_produce_and_stays_there_after_a_restart() {
     let broker = Broker::start_with(&["--override", &option]);
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
-    // So many that they are not copied at once.
+    // Enough data that the copy takes several steps.
     let long = "x".repeat(700);
     connection.produce("t", 0, batch(&vec![long.as_str(); 900]), -1);
     connection.produce("t", 0, batch(&vec![long.as_str(); 1150]), -1);
@@ -72,7 +72,7 @@ fn a_replica_is_created_where_it_was_wanted_before_it_came() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     let here = placed(&mut connection)[0].0.clone();
-    // Else the next ones would go to the other, this one, the other.
+    // Without this, new partitions would alternate between the two directories.
     assert_eq!(move_to(&mut connection, &here, &[1, 3]), [ErrorCode::UnknownTopicOrPartition; 2]);
     let topics = vec![CreatePartitionsTopic { name: "t".to_owned(), count: 4, assignments: None, ..Default::default() }];
     let request = CreatePartitionsRequest { topics, timeout_ms: 30_000, ..Default::default() };

@@ -1,4 +1,4 @@
-//! The broker's own log, for programs.
+//! Tests of the broker's JSON log output.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! Very many partitions on a node that may have few descriptors: each is created, written and read, over a kill and a clean end.
+//! Tests of many partitions under a low file descriptor limit, across a kill and a clean stop.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,12 +16,11 @@ use super::*;
 
 const TOPICS: i32 = 10;
 const PARTITIONS: i32 = 100;
-/// A tenth of the partitions would use up all of them, with a log and an index each.
+/// The file descriptor limit. The logs and indexes of a tenth of the partitions would exhaust it.
 const DESCRIPTORS: usize = 200;
 
-/// A broker on the directory that may have [`DESCRIPTORS`] descriptors and no more.
 fn start_with_few_descriptors(dir: &Path) -> Broker {
-    // The records of a test are older than what is kept.
+    // The test records' timestamps are older than the default retention.
     let keep = ["--override", "log.retention.ms=-1"];
     let serve = command(&[&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"], &keep[..]].concat());
     let mut limited = Command::new("sh");
@@ -42,7 +41,7 @@ fn create_all(connection: &mut Connection) {
     }
 }
 
-/// One record to every partition, which says which it is.
+/// Writes a record to each partition that identifies that partition.
 fn write_all(connection: &mut Connection, round: i64) {
     for topic in 0..TOPICS {
         let partition = |index| {
@@ -78,7 +77,7 @@ fn read_all(connection: &mut Connection, rounds: i64) {
     }
 }
 
-/// As ListOffsets has it, which opens no file.
+/// Checks the end offsets with ListOffsets, which opens no file.
 fn assert_all_end_at(connection: &mut Connection, end: i64) {
     const LATEST: i64 = -1;
     let partition = |partition_index| ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
@@ -89,7 +88,6 @@ fn assert_all_end_at(connection: &mut Connection, end: i64) {
     assert_eq!(ends, vec![end; (TOPICS * PARTITIONS) as usize]);
 }
 
-/// That they have a leader is what a client needs to begin.
 fn assert_all_are_led(connection: &mut Connection) {
     let topics = connection.call(&MetadataRequest { topics: None, ..Default::default() }, 9).topics;
     let led = topics.iter().flat_map(|topic| &topic.partitions).filter(|partition| partition.leader_id >= 0).count();

@@ -1,4 +1,4 @@
-//! The HTTP endpoint for operators: off unless asked for, Kafka's names, and numbers that follow what clients do.
+//! Tests of the metrics endpoint: off by default, with Kafka's names and correct values.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -50,7 +50,7 @@ pub(crate) fn get(address: &str, request: &str) -> (String, String) {
     (head.lines().next().unwrap_or_default().to_owned(), body)
 }
 
-/// Returns the first page that has the quorum's series. A scrape leaves them out if the quorum's thread is busy for a second.
+/// Scrapes until the quorum's series appear. They are omitted if its thread is busy for a second.
 pub(crate) fn page_with_quorum(address: &str) -> String {
     let mut page = String::new();
     wait_until("a scrape has the quorum's series", || {
@@ -135,7 +135,7 @@ fn the_format_is_the_one_that_the_client_accepts() {
     }
 }
 
-/// More in-sync replicas than there are replicas cannot be asked for.
+/// `min.insync.replicas` is capped at the replication factor.
 #[test]
 fn a_single_replica_is_enough_whatever_min_insync_replicas_says() {
     let (broker, address) = start_with(&["--override", "min.insync.replicas=2"]);

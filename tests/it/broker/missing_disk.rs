@@ -1,5 +1,5 @@
-//! A node founds a cluster where its data was wiped, and not where its disk is missing. A rename
-//! stands for the mount, which would need root.
+//! Tests that a node bootstraps a cluster if its data was wiped, but not if its disk is unmounted.
+//! A rename simulates the unmount, which would need root.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -77,7 +77,7 @@ fn a_node_waits_for_its_disk_unless_a_new_cluster_is_asked_for() {
         fs::create_dir_all(machine.path("disk/data")).expect("created");
         machine.refuses(options, "run 'ottla serve' once with --new-cluster");
 
-        // A refusal does not use the evidence up, and the flag does no harm to data.
+        // A failed start still detects the missing disk next time, and the flag never harms data.
         fs::remove_dir_all(machine.path("disk")).expect("removed");
         machine.rename("unmounted", "disk");
         let on_purpose = [options, &["--new-cluster"]].concat();

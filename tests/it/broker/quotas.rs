@@ -1,6 +1,6 @@
-//! Quotas over the wire: set, described, refused, and what happens to who is over them.
+//! Wire-level tests of quota administration and throttling.
 //!
-//! Who is throttled is not read from for seconds, so each such step has a connection of its own that nobody waits for.
+//! A throttled connection is muted for seconds, so each such step uses its own connection.
 
 use ottla::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla::protocol::messages::*;
@@ -113,10 +113,10 @@ fn a_producer_over_its_quota_is_answered_at_once_and_told_to_wait() {
     let request = produce_request("t", 0, batch(&[&"x".repeat(20_000)]), 1);
     let bytes = frame::encode_request(1, Some("greedy"), &request, 9).expect("encoded").to_bytes().len() - 4;
     let response = greedy.call(&request, 9);
-    // So many bytes, seen over ten seconds: (bytes / 10 - 1000) / 1000 * 10 seconds.
+    // Over a ten-second window, the delay is (bytes / 10 - 1000) / 1000 * 10 seconds.
     assert_eq!(response.throttle_time_ms, bytes as i32 - 10_000);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "what was sent is appended all the same");
-    // Others are not concerned.
+    // Other clients are not throttled.
     assert_eq!(admin.call(&request, 9).throttle_time_ms, 0);
     // Without the quota nobody waits any more.
     assert_eq!(alter(&mut admin, &[("client-id", Some("greedy"))], &[("producer_byte_rate", None)]).0, ErrorCode::None);
@@ -138,7 +138,7 @@ fn a_consumer_over_its_quota_gets_nothing_until_its_time_has_passed() {
         let mut connection = broker.connect();
         connection.call(&fetch_request("t", 0, 0), 12)
     };
-    // Within ten seconds' worth.
+    // The first fetch is within the quota for a ten-second window.
     let first = fetch(&broker);
     assert_eq!(first.throttle_time_ms, 0);
     let bytes = first.responses[0].partitions[0].records.as_ref().map_or(0, Records::len);
@@ -146,7 +146,7 @@ fn a_consumer_over_its_quota_gets_nothing_until_its_time_has_passed() {
     let second = fetch(&broker);
     assert!(second.throttle_time_ms > 0);
     assert!(second.responses.is_empty(), "a throttled fetch carries nothing");
-    // What was not sent does not count: the third is as the second.
+    // Throttled fetches return no data, so they do not increase the delay.
     assert!(fetch(&broker).throttle_time_ms <= second.throttle_time_ms);
 }
 
@@ -203,7 +203,7 @@ fn a_lower_limit_closes_the_connections_that_rested_longest() {
     let broker = Broker::start();
     let mut admin = broker.connect();
     let mut clients: Vec<Connection> = (0..5).map(|_| broker.connect()).collect();
-    // The first to come is the last to be used.
+    // Use the oldest connection last.
     for client in clients.iter_mut().rev() {
         client.call(&ApiVersionsRequest::default(), 0);
     }
@@ -228,7 +228,7 @@ fn a_request_waits_for_memory_until_another_has_left_it() {
     let broker = Broker::start_with(&[&["--ephemeral"][..], &limits].concat());
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
-    // It promises as much as there is, and begins.
+    // This client announces a request as large as the whole memory pool, and sends only its start.
     let mut greedy = broker.connect();
     greedy.write(&1_048_576_i32.to_be_bytes());
     greedy.write(&[0; 20_000]);
@@ -250,7 +250,7 @@ fn an_address_over_its_rate_of_connections_is_closed() {
     let broker = Broker::start();
     let mut admin = broker.connect();
     set(&mut admin, &[("ip", Some("127.0.0.1"))], "connection_creation_rate", 1.0);
-    // Ten in ten seconds, and the next is over.
+    // The quota allows ten connections in ten seconds.
     let mut taken: Vec<Connection> = (0..10).map(|_| broker.connect()).collect();
     assert!(broker.connect().is_closed());
     for connection in &mut taken {

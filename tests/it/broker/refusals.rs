@@ -1,4 +1,4 @@
-//! What a node will not start on: it says so in one line, with Kafka's exit code, and leaves every file of the directory as it was.
+//! Tests of startup failures: a one-line error, Kafka's exit code, and no changed files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -62,7 +62,7 @@ impl Node {
         std::fs::write(&path, log).expect("written");
     }
 
-    /// What the node says instead of starting. `ottla check --config` predicts it, and the directories are the same before and after.
+    /// Returns the startup error. Asserts that `ottla check --config` agrees and no file changes.
     pub(super) fn refuses(&self, more: &[&str]) -> String {
         let config = self.config(more);
         let before = tree(self.root.path());
@@ -172,7 +172,7 @@ fn a_directory_formatted_for_a_later_release_is_refused() {
         now_ms: 1_700_000_000_000,
     };
     formatting.write(&[NewDirectory { path: node.path("a"), id, is_metadata: true }]).expect("formatted");
-    // Whoever opens the directory leaves this behind.
+    // Opening the directory always creates this file.
     std::fs::write(node.path("a/.lock"), "").expect("written");
     assert_eq!(node.refuses(&[]), "feature share.version is at level 7, which is not supported: this build reads levels 0 to 2");
 }

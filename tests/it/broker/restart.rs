@@ -1,4 +1,4 @@
-//! What an acknowledgement promises: the record is there after the broker was killed, or ended, and started again on its directory.
+//! Tests that acknowledged records survive a kill or a clean restart.
 
 use ottla::protocol::messages::DeleteTopicsRequest;
 use test_support::broker::Broker;

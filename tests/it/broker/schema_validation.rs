@@ -1,4 +1,4 @@
-//! Topics that check records against their schemas, with a real registry whose topic is on the same broker.
+//! Tests of schema validation with a real registry whose topic is on the same broker.
 
 use std::net::SocketAddr;
 

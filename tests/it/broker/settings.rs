@@ -1,4 +1,4 @@
-//! A setting is obeyed or refused by name.
+//! Tests that each setting is either applied or rejected by name.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -1,5 +1,4 @@
-//! A node that belongs to a cluster of several does not start, and leaves its directory as it was; a cluster of one starts whatever its
-//! files call it.
+//! Tests that a node of a multi-node cluster does not start as a single-node cluster.
 
 use ottla::metadata::format::{Formatting, NewDirectory, bootstrap_records};
 use ottla::protocol::messages::{LeaderChangeMessage, RegisterBrokerRecord, leader_change_message};
@@ -11,16 +10,16 @@ use test_support::ports::free_address;
 use super::refusals::{Node, voter};
 use super::*;
 
-/// What follows the finding in every refusal of a directory.
+/// Separates the cause from the hint in a startup error.
 const ADVICE: &str = "; ";
 const QUORUM_STATE: &str = "a/__cluster_metadata-0/quorum-state";
 
-/// What the node found, from what it said.
+/// Extracts the cause from a startup error.
 fn found(said: &str) -> &str {
     said.split_once(ADVICE).unwrap_or_else(|| panic!("{said}")).0
 }
 
-/// Formats `a` anew, as `kafka-storage format` of Kafka 4.3 does, without any file that only a running node writes.
+/// Reformats `a` like Kafka 4.3's `kafka-storage format`, without the files of a running node.
 fn format(node: &Node, kraft_version: i16, voters: Option<VoterSet>, id: Uuid) {
     std::fs::remove_dir_all(node.path("a")).expect("removed");
     let formatting = Formatting {
@@ -84,12 +83,12 @@ fn directories_formatted_for_several_controllers_are_refused() {
     format(&node, 1, None, id);
     let said = "DIR/a was formatted without controllers, to join those of a cluster";
     assert_eq!(found(&node.refuses(&[])), said);
-    // Kafka leaves this when it has waited for them in vain.
+    // Kafka leaves this directory after waiting in vain for the other controllers.
     std::fs::create_dir(node.path("a/__cluster_metadata-0")).expect("created");
     let waiting = r#"{"clusterId":"","leaderId":-1,"leaderEpoch":0,"votedId":-1,"appliedOffset":0,"currentVoters":[],"data_version":0}"#;
     std::fs::write(node.path(QUORUM_STATE), waiting).expect("written");
     assert_eq!(found(&node.refuses(&[])), said);
-    // The same files are those of a controller whose quorum stands in its properties.
+    // The same files are valid for a controller with a static quorum in its properties.
     let broker = Broker::start_with(&["--config", &node.config(&["controller.quorum.voters=1@localhost:9093"])]);
     assert_eq!(broker.terminate(), Some(0));
     let broker = Broker::start_with(&["--config", &node.config(&[])]);
@@ -123,7 +122,7 @@ fn the_last_election_of_a_static_quorum_names_its_voters() {
         let election = LeaderChangeMessage { leader_id: 1, voters: voters.to_vec(), ..Default::default() };
         control_batch(offset, epoch, 1_700_000_000_000, &[RaftRecord::LeaderChange(election)]).expect("a batch")
     });
-    // Who shrinks a static quorum by hand removes this file.
+    // Operators remove this file when they shrink a static quorum by hand.
     std::fs::remove_file(node.path(QUORUM_STATE)).expect("removed");
     let said = node.refuses(&["controller.quorum.voters=1@localhost:9093"]);
     assert_eq!(found(&said), "the metadata log in DIR/a names nodes 1, 2, 3 as voters, and this is node 1");

@@ -1,5 +1,4 @@
-//! `ottla check --config` says what a start would, and changes nothing. Each refusal in `refusals.rs` and `sole_node.rs` is held against
-//! it too.
+//! Tests that `ottla check --config` predicts the result of a start and changes nothing.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -26,7 +25,7 @@ fn start(config: &str) -> (bool, String) {
     (!ready.is_empty(), std::fs::read_to_string(log.path()).expect("text"))
 }
 
-/// Asserts that the check and a start both accept or both refuse the node, and that both say `words`.
+/// Asserts that the check and a real start agree, and that both print `words`.
 fn assert_agree(node: &Node, lines: &str, starts: bool, words: &str) {
     let config = node.config(&[ANY_PORT, lines]);
     let before = tree(&node.path(""));

@@ -1,4 +1,4 @@
-//! Transactions over the wire, in the classic protocol and with transaction.version 2, and over a kill.
+//! Wire-level tests of transactions: the classic protocol, transaction.version 2, and crashes.
 
 use ottla::common::topic_partition::TopicPartition;
 use ottla::protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
@@ -18,19 +18,19 @@ use super::*;
 
 const READ_COMMITTED: i8 = 1;
 
-/// What clients ask again after: the transaction before is not complete, or a coordinator is still loading.
+/// Returns whether the previous transaction is still completing or the coordinator is loading.
 fn is_not_now(error: ErrorCode) -> bool {
     matches!(error, ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator)
 }
 
-/// One batch of one record of this moment: a much older one would go into another segment than the markers, and be deleted for its age.
+/// Builds a one-record batch with the current time, so that retention does not delete it.
 fn batch_of_now(mut builder: BatchBuilder, value: &str) -> Bytes {
     let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a clock that is set");
     builder.append(since_1970.as_millis() as i64, None, Some(value.as_bytes()), &[]).expect("a small record");
     builder.finish().expect("a batch")
 }
 
-/// A producer's side of the protocol, by hand.
+/// A minimal transactional producer that sends raw requests.
 pub(crate) struct Producer<'a> {
     connection: &'a mut Connection,
     id: &'static str,
@@ -150,7 +150,7 @@ impl<'a> Producer<'a> {
     }
 }
 
-/// The values that a reader of this isolation level sees, as a consumer filters them, and the last stable offset.
+/// Returns the values that a consumer at this isolation level sees, and the last stable offset.
 fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<String>, i64) {
     let mut request = fetch_request(topic, 0, 0);
     request.isolation_level = isolation_level;
@@ -183,7 +183,7 @@ fn latest(connection: &mut Connection, topic: &str, isolation_level: i8) -> i64 
     connection.call(&request, 7).topics[0].partitions[0].offset
 }
 
-/// A group's committed offset for partition 0, or why there is none to be told.
+/// Returns a group's committed offset for partition 0.
 fn committed_offset(connection: &mut Connection, group: &str, topic: &str, require_stable: bool) -> Result<i64, ErrorCode> {
     let topics = vec![OffsetFetchRequestTopics { name: topic.to_owned(), partition_indexes: vec![0], ..Default::default() }];
     let groups = vec![OffsetFetchRequestGroup { group_id: group.to_owned(), topics: Some(topics), ..Default::default() }];
@@ -364,7 +364,7 @@ fn what_was_decided_before_a_kill_happens_after_it() {
     }
     assert_eq!(listed.transaction_states.iter().map(|it| it.transactional_id.as_str()).collect::<Vec<_>>(), ["open"]);
     assert_eq!(listed.unknown_state_filters, ["Nonsense"]);
-    // Its successor ends it.
+    // A new producer with the same transactional id ends the open transaction.
     let mut successor = Producer::new(&mut other, "open", true);
     assert_eq!(successor.send("open", 0, "finished"), ErrorCode::None);
     successor.finish(true);

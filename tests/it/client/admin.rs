@@ -50,7 +50,7 @@ async fn a_dead_broker_does_not_hide_the_groups_of_the_others() {
     let (bound, dead) = (Bound::new().await, closed_port().await);
     let port = bound.port();
     let broker = bound
-        // The dead one comes first.
+        // The dead broker is listed first.
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(0, dead), (1, port)], &[], 0)))
         .on::<ListGroupsRequest>(|_, _| Action::Answer(listed("g")))
         .start();
@@ -89,7 +89,7 @@ async fn finding_the_controller_is_part_of_a_call() {
     let broker = bound
         .on::<MetadataRequest>(move |request, _| {
             asked += 1;
-            // The first broker is the controller: one that has just died, for the first answers.
+            // The first broker is the controller. The first two responses list a dead one there.
             let brokers = if asked <= 2 { [(0, dead), (1, port)] } else { [(1, port), (2, dead)] };
             metadata_for(&request, metadata(&brokers, &[], 0))
         })

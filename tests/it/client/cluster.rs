@@ -118,7 +118,7 @@ async fn a_coordinator_is_found_once_until_it_moves() {
     }
 }
 
-/// Starts a broker that names broker 2 at `port` as the whole cluster, and itself when it is asked again.
+/// Starts a broker whose first metadata lists only broker 2 at `port`, and later only itself.
 fn names_another_then_itself(broker: Bound, port: i32) -> FakeBroker {
     let (own_port, mut asked) = (broker.port(), 0);
     let broker = broker.on::<MetadataRequest>(move |request, _| {

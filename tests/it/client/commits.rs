@@ -1,4 +1,4 @@
-//! Commits of offsets: their order, who they speak for, and which of them are retried.
+//! Tests of offset commits: their order, generation and retries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,7 @@ use super::fake_broker::{Action, FakeBroker, Gate, metadata, metadata_for};
 
 const BY_HAND: [(&str, &str); 2] = [("group.id", "g"), ("enable.auto.commit", "false")];
 
-/// A coordinator of commits with this script.
+/// Starts a fake coordinator that handles commits with `script`.
 async fn answering(script: impl FnMut(OffsetCommitRequest, i16) -> Action<OffsetCommitResponse> + Send + 'static) -> FakeBroker {
     coordinator(vec![vec![0]], |_| ErrorCode::None).await.on::<OffsetCommitRequest>(script).start()
 }

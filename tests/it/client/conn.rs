@@ -1,4 +1,4 @@
-//! One connection: strangers on the port, versions, pipelining, timeouts.
+//! Tests of one connection: non-Kafka peers, versions, pipelining and timeouts.
 
 use std::time::Duration;
 

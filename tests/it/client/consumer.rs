@@ -1,4 +1,4 @@
-//! The consumer against brokers that move, forget and refuse, and a coordinator that rebalances.
+//! Tests of the consumer with leader changes, broker errors and rebalances.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -64,7 +64,7 @@ pub(super) fn fetched(request: &FetchRequest, data: impl Fn(i64) -> PartitionDat
     Action::Answer(FetchResponse { responses: responses.collect(), ..Default::default() })
 }
 
-/// A leader's answer out of a log of whole batches, each with its first offset and the offset behind it.
+/// Builds a fetch response from a log of (base offset, next offset, batch).
 pub(super) fn from_log(log: &[(i64, i64, Bytes)], offset: i64) -> PartitionData {
     let end = log.last().map_or(0, |(_, end, _)| *end);
     let found = log.iter().find(|(_, end, _)| *end > offset);
@@ -105,7 +105,7 @@ fn values(records: &[ConsumerRecord]) -> Vec<(i64, String)> {
     records.iter().map(|record| (record.offset, text(record))).collect()
 }
 
-/// Polls until as many records have come.
+/// Polls until `count` records have arrived.
 pub(super) async fn read(consumer: &Consumer, count: usize) -> Vec<(i64, String)> {
     let mut all = Vec::new();
     while all.len() < count {
@@ -122,7 +122,7 @@ pub(super) async fn with_log() -> Bound {
     let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0)));
     let bound = bound.on::<ListOffsetsRequest>(|request, _| list(&request, |timestamp| if timestamp == -2 { 0 } else { 5 }));
     bound.on::<FetchRequest>(move |request, _| match request.topics[0].partitions[0].fetch_offset {
-        // Nothing new: as a broker that holds the fetch back.
+        // No new records: simulate a long poll.
         5 => Action::Silence,
         offset if !(0..=5).contains(&offset) => {
             fetched(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() })
@@ -258,7 +258,7 @@ async fn with_group(assignments: Vec<Vec<i32>>, heartbeat: impl FnMut(&Heartbeat
     coordinator(assignments, heartbeat).await.start()
 }
 
-/// A broker that also coordinates: every join makes a new generation, whose assignment is the next of `assignments`.
+/// Starts a fake coordinator. Each join starts a generation with the next of `assignments`.
 pub(super) async fn coordinator(
     assignments: Vec<Vec<i32>>,
     mut heartbeat: impl FnMut(&HeartbeatRequest) -> ErrorCode + Send + 'static,
@@ -333,7 +333,7 @@ pub(super) fn partitions(numbers: &[i32]) -> Vec<TopicPartition> {
     numbers.iter().map(|number| TopicPartition::new("t", *number)).collect()
 }
 
-/// Polls until the listener has heard of as many events.
+/// Polls until the rebalance listener has received `count` events.
 pub(super) async fn hear(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
     let polling = async {
         while events.lock().expect("no panic").len() < count {
@@ -344,7 +344,7 @@ pub(super) async fn hear(consumer: &Consumer, events: &Events, count: usize) -> 
     events.lock().expect("no panic").clone()
 }
 
-/// Says once to each of the first generations that the group rebalances.
+/// Returns REBALANCE_IN_PROGRESS once for each of the first `generations` generations.
 pub(super) fn rebalancing(generations: i32) -> impl FnMut(&HeartbeatRequest) -> ErrorCode + Send + 'static {
     let mut told = 0;
     move |request| {
@@ -356,8 +356,7 @@ pub(super) fn rebalancing(generations: i32) -> impl FnMut(&HeartbeatRequest) -> 
     }
 }
 
-/// Returns a member whose group rebalances after its first event. An earlier rebalance would cancel
-/// that assignment unheard.
+/// Returns a member whose group rebalances only after its first event, which would else be lost.
 async fn rebalancing_member(assignments: Vec<Vec<i32>>, assignor: &str) -> (FakeBroker, Consumer, Events) {
     let is_due = Arc::new(AtomicBool::new(false));
     let (has_heard, mut told) = (Arc::clone(&is_due), rebalancing(1));
@@ -424,7 +423,6 @@ async fn a_member_of_an_old_generation_joins_again_under_its_id() {
     assert_eq!(without_id, 1, "the group would wait for the old id");
 }
 
-/// Polls until something is assigned.
 async fn assigned(consumer: &Consumer) {
     let polling = async {
         while consumer.assignment().is_empty() {

@@ -1,4 +1,4 @@
-//! Where and what a consumer reads: places in a log, replicas close by, topics that are created again, and messages of old formats.
+//! Tests of seeks, fetching from followers, recreated topics and old message formats.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use ottla::protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataReques
 use super::consumer::{LONG, batch, consumer, fetched, from_log, list, partition, read, with_log};
 use super::fake_broker::{Action, Bound, metadata, metadata_for};
 
-/// Finds offsets in a log of the offsets 0 to 4, of which record 2 has the timestamp 100 and is the youngest.
+/// Looks up a timestamp in a log of offsets 0 to 4, where offset 2 has the highest one, 100.
 fn offset(timestamp: i64) -> i64 {
     match timestamp {
         -1 => 5,

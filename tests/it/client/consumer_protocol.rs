@@ -32,7 +32,7 @@ fn with_id(mut response: MetadataResponse) -> MetadataResponse {
     response
 }
 
-/// A coordinator that answers heartbeats from a script; it also leads partitions 0 to 2 of `t`, all empty.
+/// Starts a coordinator with scripted heartbeats, which leads the empty partitions 0 to 2 of `t`.
 async fn coordinator(
     mut heartbeat: impl FnMut(&ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse + Send + 'static,
 ) -> FakeBroker {
@@ -104,7 +104,7 @@ fn partitions(numbers: &[i32]) -> Vec<TopicPartition> {
     numbers.iter().map(|number| TopicPartition::new("t", *number)).collect()
 }
 
-/// Polls until the listener has heard of as many events.
+/// Polls until the rebalance listener has received `count` events.
 async fn hear(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
     while events.lock().expect("no panic").len() < count {
         consumer.poll(Duration::from_millis(5)).await.expect("no error");
@@ -122,7 +122,7 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
     let ready = Arc::clone(&positioned);
     let broker = coordinator(move |request| match (request.member_epoch, acknowledged(request).as_deref()) {
         (0, _) => fine(1, Some(&[0, 1])),
-        // Once it has something to commit, it is to give one away.
+        // Revoke one partition once the member has offsets to commit.
         (1, _) if ready.load(Ordering::Relaxed) => fine(2, Some(&[1])),
         (2, Some([1])) => fine(3, Some(&[1, 2])),
         (epoch, _) => fine(epoch.max(1), None),
@@ -205,7 +205,7 @@ async fn a_fenced_member_keeps_its_old_epoch_and_stays_out_until_it_polls() {
     while events.lock().expect("no panic").len() < 2 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    // A member that does not wait has the time to join.
+    // Leave time for a premature rejoin.
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(consumer.group_metadata(), Ok(before));
     assert_eq!(consumer.commit_sync().await, Err(ConsumerError::CommitFailed));

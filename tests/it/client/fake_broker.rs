@@ -20,16 +20,15 @@ use tokio::task::AbortHandle;
 /// What a script does about a request.
 pub(crate) enum Action<M> {
     Answer(M),
-    /// As `Answer`, once the gate opens; the answers behind it wait too.
+    /// Like `Answer`, but only once the gate opens. Later responses wait too.
     AnswerAfter(Gate, M),
     Silence,
-    /// Closes the connection.
     Close,
     /// Bytes as they are, instead of a frame.
     Raw(Bytes),
 }
 
-/// Opens once, for all who wait.
+/// A one-shot latch.
 #[derive(Clone)]
 pub(crate) struct Gate(Arc<watch::Sender<bool>>);
 
@@ -47,7 +46,6 @@ impl Gate {
     }
 }
 
-/// A request that came in.
 #[derive(Clone, Debug)]
 pub(crate) struct Seen {
     pub(crate) api: Api,
@@ -118,7 +116,6 @@ impl Bound {
         self
     }
 
-    /// Announces these versions of an API.
     pub(crate) fn versions(mut self, key: ApiKey, min: i16, max: i16) -> Bound {
         self.state.versions.insert(key.api(), VersionRange::new(min, max));
         self
@@ -161,7 +158,6 @@ impl FakeBroker {
         seen.map(|seen| (seen.version, R::from_bytes(seen.body, seen.version).expect("well-formed"))).collect()
     }
 
-    /// Waits until `count` requests of one API have come.
     pub(crate) async fn wait_for<R: Request>(&self, count: usize) {
         let mut changes = self.count.clone();
         while self.seen().iter().filter(|seen| seen.api == R::API).count() < count {
@@ -257,7 +253,7 @@ fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
     encode_response(correlation_id, ApiVersionsRequest::KEY, &response, version).expect("encodes").to_bytes()
 }
 
-/// Metadata of a cluster on this machine: brokers by id and port, topics as (name, leader of each partition). A leader of -1 is none.
+/// Builds metadata from brokers (id, port) and topics (name, partition leaders, or -1 for none).
 pub(crate) fn metadata(brokers: &[(i32, i32)], topics: &[(&str, &[i32])], leader_epoch: i32) -> MetadataResponse {
     let broker = |(node_id, port): &(i32, i32)| MetadataResponseBroker {
         node_id: *node_id,
@@ -310,7 +306,7 @@ pub(crate) async fn closed_port() -> i32 {
     i32::from(test_support::ports::free_address().port())
 }
 
-/// A server that says these bytes to whoever speaks first, after a whole line if `after_a_line`, and closes.
+/// Starts a server that replies `says` to any input (a whole line if `after_a_line`), and closes.
 pub(crate) async fn stranger(says: &'static [u8], after_a_line: bool) -> SocketAddr {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
     let address = listener.local_addr().expect("bound");

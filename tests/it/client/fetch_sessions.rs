@@ -35,7 +35,7 @@ async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
             offset = *at;
         }
         if offset == 3 {
-            // As a broker that has nothing new.
+            // No new records: simulate a long poll.
             return Action::Silence;
         }
         let mut builder = BatchBuilder::new(Compression::None).base_offset(offset).partition_leader_epoch(0);

@@ -1,4 +1,4 @@
-//! Members of a classic group that are not consumers, as Connect's workers and a schema registry's nodes are.
+//! Tests of classic group members that are not consumers, such as Connect workers.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::consumer::LONG;
 
 const TASKS: [&str; 3] = ["t0", "t1", "t2"];
 
-/// Its metadata is its name. As the leader it deals the tasks out to the members in the order of their names.
+/// A member whose metadata is its name. As leader it assigns the tasks in name order.
 struct Worker {
     name: &'static str,
     protocols: &'static [&'static str],

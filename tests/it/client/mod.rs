@@ -1,4 +1,4 @@
-//! The client against scripted brokers, and against real ones where a script would only repeat the client's own ideas.
+//! Client tests against scripted brokers, and against real ones where a mock would prove nothing.
 
 mod admin;
 mod cluster;

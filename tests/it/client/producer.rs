@@ -1,4 +1,4 @@
-//! The producer against brokers that refuse, move, forget and hang up.
+//! Tests of the producer with broker errors, leader changes, lost state and disconnects.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +20,6 @@ use ottla::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, M
 
 use super::fake_broker::{Action, Bound, FakeBroker, Gate, metadata, metadata_for};
 
-/// One batch as the fake log took it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Taken {
     epoch: i16,
@@ -65,7 +64,7 @@ impl FakeLog {
     }
 }
 
-/// A refusal comes from the number of the request (from 0) and the batch.
+/// Decides whether to reject a batch, given the request's index (from 0) and the batch header.
 type Refusal = Box<dyn FnMut(usize, &BatchHeader) -> Option<PartitionProduceResponse> + Send>;
 
 fn refuse(code: ErrorCode) -> Option<PartitionProduceResponse> {
@@ -187,7 +186,7 @@ async fn keys_choose_partitions_as_javas_do() {
 
 #[tokio::test]
 async fn order_survives_retries_with_five_requests_in_flight() {
-    // The first two attempts fail for a reason that passes; what was in flight behind them is out of order then.
+    // The first two attempts fail retriably, so the in-flight batches after them are out of order.
     let refusal: Refusal = Box::new(|number, _| if number < 2 { refuse(ErrorCode::NotEnoughReplicas) } else { None });
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[("batch.size", "1")]).await;
@@ -530,7 +529,7 @@ async fn the_delivery_timeout_holds_while_a_request_is_under_way() {
         Action::Answer(produce(&Mutex::default(), &request, &mut (Box::new(move |_, _: &BatchHeader| refusal.clone()) as Refusal)))
     });
     let broker = bound.start();
-    // The second attempt begins 500 ms after the first, so its own time ends that much after the record's.
+    // The retry starts 500 ms later, so its request timeout ends 500 ms after the record's.
     let times =
         [("request.timeout.ms", "1000"), ("delivery.timeout.ms", "1000"), ("retry.backoff.ms", "500"), ("retry.backoff.max.ms", "500")];
     let producer = producer(&broker.servers(), &times).await;
@@ -571,7 +570,7 @@ async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
     let producer = producer(&broker.servers(), &[("request.timeout.ms", "10000"), ("delivery.timeout.ms", "10000")]).await;
     send(&producer, "first").await.wait().await.expect("delivered");
     let expires = send(&producer, "expires").await;
-    // The second attempt begins this much after the first, so it is on the wire when the record expires.
+    // Delay the retry, so that it is in flight when the record expires.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let younger = send(&producer, "younger").await;
     expires.wait().await.expect_err("never answered");
@@ -716,7 +715,7 @@ async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer(
         deliveries.push(send(&producer, value).await);
     }
     new.wait_for::<ProduceRequest>(4).await;
-    // A producer that does not hold back has the time to send the rest.
+    // Leave time for the producer to send the rest prematurely.
     tokio::time::sleep(Duration::from_millis(200)).await;
     hang_up(&producer, 1).await;
     assert_eq!(offsets(deliveries).await.len(), 10);

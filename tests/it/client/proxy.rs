@@ -1,4 +1,4 @@
-//! A proxy in front of a broker, which turns on its clients as docker, load balancers and ssh tunnels do while the broker restarts.
+//! A TCP proxy that fails like Docker, load balancers and SSH tunnels do during a broker restart.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,9 +23,9 @@ pub(crate) enum Mood {
     Record,
     /// Accepts connections and closes them.
     Close,
-    /// Says this to the first request, and closes.
+    /// Replies to the first request with these bytes, and closes.
     Say(&'static [u8]),
-    /// Cuts what the broker answers after so many bytes.
+    /// Truncates the broker's responses after this many bytes.
     Cut(u64),
 }
 
@@ -89,7 +89,7 @@ impl Proxy {
         self.mood.send_replace((Mood::Forward, Some(broker)));
     }
 
-    /// Ends all connections, and treats new ones like this.
+    /// Closes all connections and switches the mode for new ones.
     pub(crate) fn turn(&self, mood: Mood) {
         self.mood.send_modify(|state| state.0 = mood);
     }

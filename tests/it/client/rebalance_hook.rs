@@ -20,7 +20,7 @@ use crate::exactly_once::{committed, create_topics, write};
 
 const MOMENT: Duration = Duration::from_millis(5);
 
-/// Fails the first time it is told of each change, after some heartbeats' time. It seeks to offset 3.
+/// A hook that fails its first call for each event, after a few heartbeats. It seeks to offset 3.
 struct Hesitant<'a> {
     broker: &'a FakeBroker,
     /// Each call, with the number of joins and the assignment at its end.
@@ -38,7 +38,7 @@ impl Hesitant<'_> {
         if is_repeated { Ok(()) } else { Err(ConsumerError::NoGroup) }
     }
 
-    /// Polls until the hook has had as many calls, and returns the offset of the first record on the way.
+    /// Polls until the hook has been called `calls` times. Returns the first record's offset.
     async fn until(&mut self, consumer: &Consumer, calls: usize) -> Option<i64> {
         let mut first = None;
         while self.calls.len() < calls {

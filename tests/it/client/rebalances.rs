@@ -29,7 +29,7 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
         while events.lock().expect("no panic").len() < 2 {
             sleep(Duration::from_millis(5)).await;
         }
-        // A member that does not wait has the time to join.
+        // Leave time for a premature rejoin.
         sleep(Duration::from_millis(200)).await;
         assert_eq!(broker.requests::<JoinGroupRequest>().len(), joins);
         assert_eq!(consumer.group_metadata(), Ok(before), "a coordinator does not check a commit without a generation");
@@ -61,7 +61,7 @@ fn reader_of(member_id: &str, topic: &str) -> JoinGroupResponseMember {
 
 #[tokio::test]
 async fn the_leader_joins_again_when_the_topic_of_another_member_grows_or_appears() {
-    // A static leader that returns is told to skip the assignment, and still has to watch.
+    // A returning static leader skips the assignment, but must still watch the metadata.
     for (existed, skip_assignment) in [(true, false), (false, false), (true, true)] {
         let changes = Arc::new(AtomicBool::new(false));
         let has_changed = Arc::clone(&changes);

@@ -1,4 +1,4 @@
-//! What clients live through while a broker behind a proxy restarts.
+//! Tests that clients survive the restart of a broker behind a proxy.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use ottla::common::topic_partition::TopicPartition;
 
 use super::proxy::{Mood, Proxy};
 
-/// The correlation id of nobody's request.
+/// A response whose correlation id matches no request.
 const A_STRANGERS_ANSWER: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0];
 const TLS_ALERT: &[u8] = &[0x15, 3, 3, 0, 2, 2, 40];
 

@@ -91,7 +91,7 @@ async fn an_explicit_acknowledgement_decides_what_comes_again() {
     let unfinished = consumer.poll(LONG).await.expect_err("three records have no acknowledgement");
     assert_eq!(unfinished.to_string(), "All records must be acknowledged in explicit acknowledgement mode.");
     consumer.acknowledge(&records[1], AcknowledgeType::Accept).expect("in flight");
-    // The last word counts.
+    // The last acknowledgement wins.
     consumer.acknowledge(&records[1], AcknowledgeType::Release).expect("in flight");
     consumer.acknowledge(&records[2], AcknowledgeType::Reject).expect("in flight");
     consumer.acknowledge(&records[3], AcknowledgeType::Renew).expect("in flight");

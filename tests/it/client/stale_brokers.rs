@@ -1,4 +1,4 @@
-//! Brokers that are cut off from the controller: they answer, but with what was true before.
+//! Tests with brokers that are cut off from the controller and return stale metadata.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -102,8 +102,8 @@ async fn an_error_does_not_make_the_client_believe_older_metadata() {
     assert_eq!(broker.requests::<MetadataRequest>().len(), 3);
 }
 
-/// The group has committed offset 3 in leader epoch 1. The broker believes in epoch 0, in which its log ends before that offset, until
-/// it has been asked for metadata five times after it told the offset.
+/// The group has committed offset 3 in leader epoch 1. The broker reports epoch 0, whose log ends
+/// earlier, until five metadata requests after the offset fetch.
 async fn behind_the_commit() -> FakeBroker {
     let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await;
     let port = bound.port();
@@ -216,7 +216,7 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
     moved.store(true, Ordering::SeqCst);
     new.wait_for::<FetchRequest>(1).await;
     late.open();
-    // The answer of the former leader has the time to arrive first.
+    // Let the former leader's response arrive first.
     tokio::time::sleep(Duration::from_millis(200)).await;
     later.open();
     assert_eq!(read(&consumer, 1).await[0].0, 3);
@@ -258,7 +258,7 @@ async fn the_late_answer_of_a_follower_that_was_given_up_resets_nothing() {
     assert!(consumer.poll(Duration::ZERO).await.expect("no error").is_empty());
     leader.wait_for::<FetchRequest>(2).await;
     late.open();
-    // The answer of the follower has the time to arrive first.
+    // Let the follower's response arrive first.
     tokio::time::sleep(Duration::from_millis(200)).await;
     later.open();
     assert_eq!(read(&consumer, 1).await[0].0, 3);

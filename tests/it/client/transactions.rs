@@ -1,4 +1,4 @@
-//! The transactional producer against a scripted coordinator and leader: both protocols, and a test for each kind of error.
+//! Tests of both transaction protocols and each kind of error, against a scripted broker.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -27,7 +27,7 @@ use ottla::protocol::messages::{
 
 use super::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
 
-/// The answers to come of each API, in order; afterwards all is well.
+/// The error codes that each API returns, in order. Later requests succeed.
 #[derive(Clone, Default)]
 struct Script(Arc<Mutex<BTreeMap<ApiKey, Vec<ErrorCode>>>>);
 
@@ -158,7 +158,7 @@ fn offsets() -> BTreeMap<TopicPartition, OffsetAndMetadata> {
     BTreeMap::from([(TopicPartition::new("in", 0), OffsetAndMetadata::from(5))])
 }
 
-/// The batches that were produced: version of the request, epoch, base sequence, in a transaction?
+/// Returns (request version, epoch, base sequence, is transactional) for each produced batch.
 fn produced(broker: &FakeBroker) -> Vec<(i16, i16, i32, bool)> {
     let mut all = Vec::new();
     for (version, request) in broker.requests::<ProduceRequest>() {

@@ -20,7 +20,7 @@ use crate::broker::metrics::get;
 const SET: &str = "kafka-configs --alter --entity-type brokers --entity-default --add-config";
 const STATUS: &str = "ottla cluster balancer status --output json";
 
-/// Waits until the status says what `holds` waits for, and returns it.
+/// Waits until the balancer's status satisfies `holds`, and returns it.
 fn status(cluster: &Cluster, holds: impl Fn(&Value) -> bool) -> Value {
     let found = std::cell::RefCell::new(Value::Null);
     await_output(cluster, STATUS, |said| {
@@ -77,7 +77,7 @@ fn it_only_advises_until_it_may_heal_and_a_pause_holds_it_back() {
 async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttles() {
     let mut cluster = Cluster::planned();
     let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
-    // A throttle lets one fetch pass every ten seconds, so with one batch in each the copies take minutes.
+    // The throttle allows a fetch every ten seconds, so one batch per fetch takes minutes.
     cluster.nodes[2].add_properties("replica.fetch.max.bytes=1024");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
@@ -157,7 +157,7 @@ fn a_setting_that_could_not_be_followed_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_the_last_copy_of_a_record() {
     let mut cluster = Cluster::planned();
-    // After the crash its high watermarks say nothing.
+    // Keep the high watermark checkpoints stale, so that they are useless after the crash.
     cluster.nodes[2].add_properties("replica.high.watermark.checkpoint.interval.ms=3600000");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
@@ -198,7 +198,7 @@ async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_th
     for id in [1, 2] {
         overwrite(&cluster.dir.path().join(format!("data-{id}/rotten-0/00000000000000000000.log")), 1000, b"y");
     }
-    // The brokers are no clients.
+    // Client quotas must not apply to brokers.
     done(&cluster, "kafka-configs --alter --entity-type clients --entity-default --add-config consumer_byte_rate=1000");
     cluster.start_nodes(&[3]);
     let strays = || {
@@ -206,7 +206,7 @@ async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_th
         let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with("-stray"));
         names.map(|name| name.split('-').next().unwrap_or_default().to_owned()).collect::<BTreeSet<_>>()
     };
-    // The note counts only those that stay.
+    // The status note counts only the strays that are kept.
     let all = |note: &str| note.starts_with("broker 3 has 20.") && note.ends_with("see balancer.delete.strays");
     status(&cluster, |it| it["notes"][0].as_str().is_some_and(all));
     assert_eq!(strays().len(), 7);
@@ -217,7 +217,7 @@ async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_th
     });
 }
 
-/// Lets broker 3 return and compare one of its stray's two pieces, after which its throttle holds it.
+/// Restarts broker 3, which compares the first of its stray's two chunks and is then throttled.
 async fn begin_comparison(meanwhile: impl AsyncFnOnce(&Cluster)) -> Cluster {
     let mut cluster = Cluster::planned();
     let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
@@ -313,7 +313,7 @@ async fn a_frozen_broker_keeps_the_last_copy_of_what_was_replaced_after_an_uncle
     set(&cluster, "balancer.mode=heal");
     let frozen = cluster.take(3);
     frozen.signal(Signal::STOP);
-    // No tool is to ask it.
+    // Keep the tools from contacting the frozen broker.
     cluster.nodes.pop();
     cluster.start_nodes(&[2]);
     await_output(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Leader: 2\t"));

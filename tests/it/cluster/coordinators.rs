@@ -49,8 +49,7 @@ async fn each_record_counts_once_with_a_consumer_group() {
     copies_once(vec![("group.protocol", "consumer")]).await;
 }
 
-/// Such a coordinator may have a successor, at which the producer has begun a transaction or got a
-/// newer epoch.
+/// Such a coordinator may have a successor, where the producer has a newer transaction or epoch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_coordinator_that_cannot_write_does_not_end_a_producer_that_is_ahead_of_it() {
     const STATE: &str = "__transaction_state";

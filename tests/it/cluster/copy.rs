@@ -27,7 +27,7 @@ async fn a_copy_outlives_a_leader() {
         }
     }
     let bootstrap = cluster.bootstrap();
-    // This keeps the copy from merging the batches, so that it is still busy when the leader dies.
+    // Prevent batch merging, so that the copy is still running when the leader dies.
     tool("kafka-configs", &["--bootstrap-server", &bootstrap, "--alter", "--topic", "target", "--add-config", "max.message.bytes=8000"]);
     let mut copy = program("ottla");
     copy.args(["copy", "source", "target", "--bootstrap-server", &bootstrap, "--journal-dir"]).arg(cluster.dir.path());

@@ -1,4 +1,4 @@
-//! Bytes of a segment change under running nodes. Readers get every record, or an error that lasts.
+//! Tests of segment corruption on running nodes. Readers get every record or a persistent error.
 
 use std::os::unix::fs::FileExt;
 
@@ -18,7 +18,6 @@ fn lines() -> String {
     (0..RECORDS).map(|n| format!("{n:01000}\n")).collect()
 }
 
-/// Returns the paths of a partition's segments.
 fn segments(dir: &Path) -> Vec<PathBuf> {
     let files = std::fs::read_dir(dir).expect("listed").map(|entry| entry.expect("an entry").path());
     let mut paths: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|it| it == "log")).collect();
@@ -30,7 +29,7 @@ pub(super) fn overwrite(path: &Path, position: u64, bytes: &[u8]) {
     std::fs::OpenOptions::new().write(true).open(path).and_then(|file| file.write_all_at(bytes, position)).expect("written");
 }
 
-/// Runs a tool that prints JSON, and returns its exit code and that.
+/// Runs a tool, and returns its exit code and JSON output.
 async fn json(line: &str) -> (Option<i32>, Value) {
     let output = call(&format!("{line} --output json")).output().await;
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}")))
@@ -75,7 +74,7 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
     let cluster = filled().await;
     let (servers, leader) = (cluster.bootstrap(), cluster.whole("t").await[&0]);
     let data = cluster.dir.path().join(format!("data-{leader}"));
-    // The damaged bytes must be set aside first, and a file is in the way.
+    // A repair must quarantine the corrupt bytes first. Block that with a conflicting file.
     std::fs::create_dir_all(data.join(format!("t-0.{}-stray", "0".repeat(32)))).expect("created");
     let aside = data.join(format!("t-0.{}-stray/damaged", "0".repeat(32)));
     std::fs::write(&aside, "in the way").expect("written");
@@ -160,7 +159,7 @@ async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partitio
     let mut connection = leader.connect();
     wait_until_async("node 1 leads", async || leader.connect().produce("t", 0, batch(&["committed"]), -1).error_code == 0).await;
     follower.signal(rustix::process::Signal::STOP);
-    // The fetch that waits at the leader takes the first batch, and with the second the follower has none under way.
+    // The pending fetch gets the first batch, so none is in flight when the second is written.
     let path = segments(&cluster.dir.path().join("data-1/t-0")).swap_remove(0);
     assert_eq!(connection.produce("t", 0, batch(&["sent"]), 1).error_code, 0);
     assert_eq!(connection.produce("t", 0, batch(&["uncommitted"]), 1).error_code, 0);

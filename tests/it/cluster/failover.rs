@@ -1,5 +1,4 @@
-//! Nodes die and come back while records flow: what was acknowledged is there once, in order, on
-//! every replica.
+//! Failover under load: acknowledged records must be on every replica, once and in order.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -125,7 +124,7 @@ async fn write_side_by_side(config: &ClientConfig, partitions: &[i32], written: 
     }
 }
 
-/// With so many partitions a node hands over in steps, and fetchers hurry their leaders.
+/// With this many partitions, leadership moves in batches and followers interrupt long polls.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_with_many_partitions_loses_nothing() {
     const MANY: i32 = 450;

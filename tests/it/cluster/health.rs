@@ -1,4 +1,4 @@
-//! `ottla health` while nodes die and come back.
+//! Tests of `ottla health` while nodes fail and recover.
 
 use test_support::call::call;
 use test_support::cluster::Cluster;
@@ -20,7 +20,7 @@ async fn health_at(servers: &str, options: &str) -> (Option<i32>, Vec<String>) {
     (output.status.code(), kinds)
 }
 
-/// Looks until exactly these problems are found. Every look on the way must find some.
+/// Polls until exactly these problems are reported. No poll may report a healthy cluster.
 async fn comes_to(cluster: &Cluster, options: &str, expected: &[&str]) {
     let end = Instant::now() + TIMEOUT;
     loop {

@@ -1,4 +1,4 @@
-//! A node whose disk hangs, in a cluster; see `broker::hung_disks` for how it is made to.
+//! Tests of a hung disk in a cluster. `broker::hung_disks` explains how it is simulated.
 
 use ottla::protocol::messages::{MetadataRequest, ProduceRequest};
 use test_support::cluster::Cluster;
@@ -32,7 +32,7 @@ fn is_acknowledged(leader: &Broker, partition: i32) -> bool {
 #[test]
 fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     let mut cluster = started_with(|dir, id| {
-        // Only the disk may cost a replica its place, however slow the machine is.
+        // Only the hung disk may shrink the ISR, however slow the machine is.
         let patience = "replica.lag.time.max.ms=600000\nbroker.session.timeout.ms=60000\nlog.dir.hang.timeout.ms=15000\n";
         format!("log.dirs={0}/a-{id},{0}/b-{id}\nmetadata.log.dir={0}/metadata-{id}\n{patience}", dir.display())
     });
@@ -85,7 +85,7 @@ fn the_last_node_stops_without_waiting_for_a_controller() {
     let (last, log) = logged_first(&mut cluster);
     let says = |words: &str| std::fs::read_to_string(&log).expect("read").contains(words);
     [2, 3].into_iter().for_each(|id| cluster.take(id).kill());
-    // The broker has something to tell the controller.
+    // Fail a log directory, which the broker must report to the controller.
     std::fs::rename(cluster.dir.path().join("b-1"), cluster.dir.path().join("elsewhere")).expect("renamed");
     wait_until("the failure is noticed", || says("replicas have gone offline"));
     assert_eq!(last.terminate(), Some(0));

@@ -17,8 +17,7 @@ use test_support::wait::TIMEOUT;
 use super::placement::{ask, await_output, create};
 use super::send;
 
-/// Writes 3 MB to each partition. A throttle of 1 KiB a second lets about a third of it pass at
-/// once.
+/// Writes 3 MB to each partition. A 1 KiB/s throttle lets about a third through at once.
 pub(super) async fn fill(cluster: &Cluster, topic: &str, partitions: i32) {
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
     for partition in 0..partitions {
@@ -39,7 +38,7 @@ pub(super) fn refused(cluster: &Cluster, line: &str, words: &str) {
     assert!(!said.0 && said.2.contains(words), "{line}: {said:?}");
 }
 
-/// A call of `ottla cluster` that runs beside the test, and ends with it.
+/// An `ottla cluster` command that runs in the background until the test ends.
 pub(super) struct Running(Process);
 
 impl Running {
@@ -66,7 +65,7 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     let mut cluster = Cluster::start();
     create(&cluster, "large", "1:2,2:1,1:2");
     fill(&cluster, "large", 3).await;
-    // These throttles are the operator's.
+    // Throttles that the operator has set, as opposed to the tool.
     done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
     done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
     await_output(&cluster, "kafka-configs --describe --broker 1", |said| said.contains("throttled.rate"));
@@ -154,7 +153,7 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
     await_output(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
     await_output(&cluster, "kafka-configs --describe --broker 1 --broker 2", has_no_throttle);
 
-    // This is what a run leaves for another broker that is down. The next run removes it.
+    // Simulate the throttle that a run leaves for a broker that is down. The next run removes it.
     await_output(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
     refused(&cluster, "kafka-cluster decommission --id 3 --yes", "the cluster has no broker 3");
     done(&cluster, "kafka-configs --alter --topic large --add-config leader.replication.throttled.replicas=00:01");

@@ -1,4 +1,4 @@
-//! What the tools know of racks, and of a broker that is registered but down.
+//! Tests of rack-aware placement, and of brokers that are registered but down.
 
 use serde_json::{Value, json};
 use test_support::cluster::Cluster;
@@ -16,7 +16,7 @@ fn in_two_racks() -> Cluster {
 
 /// Runs a tool against node 1. Returns whether it has succeeded, its output and its errors.
 pub(super) fn ask(cluster: &Cluster, line: &str) -> (bool, String, String) {
-    // The tool may go on to any broker.
+    // The tool may connect to any broker.
     cluster.spread_metadata();
     let line = format!("{line} --bootstrap-server 127.0.0.1:{}", cluster.nodes[0].port);
     let words: Vec<&str> = line.split(' ').collect();
@@ -24,7 +24,7 @@ pub(super) fn ask(cluster: &Cluster, line: &str) -> (bool, String, String) {
     (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-/// Waits until a tool prints the expected answer, and every running broker has the metadata behind it.
+/// Waits until a tool prints the expected output and all running brokers have that metadata.
 #[track_caller]
 pub(super) fn await_output(cluster: &Cluster, line: &str, is_expected: impl Fn(&str) -> bool) {
     wait_until(std::fmt::from_fn(|f| write!(f, "another answer to {line} than {:?}", ask(cluster, line))), || {

@@ -79,7 +79,7 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
     {
         assert!(Instant::now() < end, "the lag is {}", sum("kafka_consumergroup_lag"));
     }
-    // The age comes from each leader in turn, and so twice from another broker than the coordinator.
+    // The record age comes from each partition's leader, two of which are not the coordinator.
     for partition in ["t:0", "t:1", "t:2"] {
         tool("kafka-consumer-groups", &reset.map(|word| if word == "--to-earliest" { "--to-latest" } else { word }));
         assert_eq!(sum("kafka_consumergroup_lag_seconds"), 0.0);

@@ -26,7 +26,7 @@ async fn a_skew_is_seen_and_evened_out_across_an_interruption() {
     create(&cluster, "large", "1:2,1:2,1:2");
     fill(&cluster, "large", 3).await;
     await_output(&cluster, "ottla health --output json", |said| skews(said) == ["leaderSkew", "byteSkew"]);
-    // These throttles are the operator's.
+    // Throttles that the operator has set, as opposed to the tool.
     done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
     done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
 

@@ -1,4 +1,4 @@
-//! Nodes that want TLS and a login from each other.
+//! Tests of TLS and authentication between nodes.
 
 use ottla::security::certificates::{Authority, Validity};
 use test_support::cluster::Cluster;
@@ -6,7 +6,7 @@ use test_support::programs::tool;
 
 use super::*;
 
-/// Starts a cluster whose brokers log in by SCRAM over TLS. Only that user and the nodes' certificate have rights.
+/// Starts a cluster with inter-broker SCRAM over TLS. Only the nodes' principals are authorized.
 fn start(controllers: &str) -> Cluster {
     start_with(controllers, |_| String::new())
 }
@@ -85,7 +85,7 @@ async fn a_renewal_under_another_name_reaches_no_connection_between_nodes() {
     let properties = std::fs::read_to_string(&cluster.nodes[0].properties).expect("read");
     std::fs::write(&cluster.nodes[0].properties, properties.replace("node.pem", "old.pem")).expect("written");
     std::fs::rename(renewal, file).expect("renamed");
-    // Longer than a node or a client takes to look at its files. A shorter wait could only miss a fault.
+    // Exceeds the certificate reload interval. A shorter wait could only hide a failure.
     tokio::time::sleep(Duration::from_secs(6)).await;
     cluster.take(1).kill();
     cluster.start_nodes(&[1]);

@@ -1,6 +1,5 @@
-//! A broker goes on answering while the controller is away, a replica stands still, or a client has
-//! old metadata. No test takes a time: a wait that should not happen would outlast the connection's
-//! patience.
+//! Tests that a broker stays responsive with the controller down, a stalled replica or stale
+//! clients. No test measures time: a wrongly blocked request hits the connection's timeout.
 
 use ottla::common::uuid::Uuid;
 use ottla::protocol::error_code::ErrorCode;
@@ -15,7 +14,7 @@ use test_support::programs::tool;
 use test_support::records::batch;
 use test_support::wait::wait_until;
 
-/// Returns three nodes that take no replica out of an ISR, and a connection to the first.
+/// Starts three nodes that never shrink an ISR, and connects to the first.
 fn start(properties: &str) -> (Cluster, Connection) {
     let cluster = Cluster::start_with(&format!("broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n{properties}"));
     let connection = cluster.nodes[0].process.as_ref().expect("it runs").connect();
@@ -171,7 +170,7 @@ fn coordinators_answer_from_what_is_committed_while_a_replica_stands_still() {
         assert_eq!(now, before);
     }
 
-    // The parts of a request that must wait do so together.
+    // The groups in one request must wait concurrently, not one after another.
     let stable = OffsetFetchRequest { groups: vec![offsets_of("offsets"); 100], require_stable: true, ..Default::default() };
     assert!(connection.call(&stable, 8).groups.iter().all(|it| it.error_code == ErrorCode::NotCoordinator.code()));
     let delete = DeleteGroupsRequest { groups_names: (0..100).map(|it| it.to_string()).collect(), ..Default::default() };

@@ -1,4 +1,4 @@
-//! How the nodes of a cluster come up, and what keeps them from founding a second one.
+//! Tests of cluster startup, and of the guards against bootstrapping a second cluster.
 
 use test_support::cluster::{Cluster, replicas_are_equal};
 use test_support::programs::{run, tool};
@@ -29,7 +29,7 @@ async fn the_last_node_describes_topics_without_a_controller() {
         assert!(Instant::now() < end, "node 1 does not learn of the topic");
     }
     [2, 3].map(|id| cluster.take(id)).into_iter().for_each(Broker::kill);
-    // If node 1 is the active controller, it may answer until it misses the others.
+    // As the active controller, node 1 may respond until it notices that it has lost the quorum.
     loop {
         let output = describe();
         assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains("Leader: "), "{output:?}");

@@ -1,4 +1,4 @@
-//! What the logs of a cluster tell about a bad day.
+//! Tests that the nodes' logs explain cluster failures.
 
 use std::fs::File;
 use std::process::Stdio;

@@ -5,7 +5,7 @@ use ottla::protocol::messages::*;
 use test_support::cluster::Cluster;
 use test_support::connection::Connection;
 
-/// The brokers' listener wants a login. That of the controllers does not.
+/// The broker listener requires SASL, and the controller listener does not.
 const LOGINS: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\ndelegation.token.secret.key=key\n\
     sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\nlistener.name.plaintext.plain.sasl.jaas.config=\
     org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=p user_node=p user_alice=p;\n";

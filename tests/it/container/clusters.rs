@@ -1,4 +1,4 @@
-//! A container whose settings name any other node joins it or refuses.
+//! Tests that a container whose settings name other nodes either joins them or fails to start.
 
 use std::time::{Duration, Instant};
 

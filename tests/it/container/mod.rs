@@ -1,4 +1,4 @@
-//! What the container image decides, by the two commands that its scripts run. `tests/interop/containers` runs the image itself.
+//! Tests of the two commands that the image's scripts run. `tests/interop/containers` runs it.
 
 mod clusters;
 mod secured;
@@ -84,7 +84,7 @@ impl Container {
         Broker::start_command(&mut self.launch())
     }
 
-    /// Asserts that the container ends with these words before it has formatted anything.
+    /// Asserts that the container exits with this error before it formats anything.
     fn refuses(&self, words: &str) {
         let error = self.configure().err().unwrap_or_else(|| {
             let mut node = self.launch().stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("started");

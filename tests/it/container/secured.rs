@@ -1,4 +1,4 @@
-//! A variable that keeps somebody out of another image keeps them out of ours, or the container ends.
+//! Tests that the security variables of other Kafka images are enforced or stop the container.
 
 use ottla::security::certificates::{Authority, Validity};
 

@@ -1,4 +1,4 @@
-//! What hostile bytes cost: no input makes a decoder hold more than a small multiple of the input's length.
+//! Tests that no input makes a decoder allocate more than a small multiple of its length.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ const MULTIPLE: u64 = 64;
 fn held_while_decoding(entry: &Entry, version: i16, bytes: &Bytes) -> u64 {
     let bytes = bytes.clone();
     allocation_counter::measure(|| {
-        // Right or wrong, the result is of no interest.
+        // Only the allocations matter, not the result.
         let _ = (entry.decode)(bytes, version);
     })
     .bytes_max

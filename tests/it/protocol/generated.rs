@@ -1,4 +1,4 @@
-//! The generated files are what the generator makes of the definitions.
+//! Checks that the generated protocol code is up to date.
 
 #[path = "../../../examples/protocol_generator/definition.rs"]
 mod definition;
@@ -7,7 +7,7 @@ mod generate;
 
 use std::path::Path;
 
-/// The text without what formatting may change: blanks, line ends, trailing commas, and braces that a formatter adds or drops.
+/// Strips what rustfmt may change: white space, trailing commas and optional braces.
 fn essence(text: &str) -> String {
     text.chars().filter(|c| !c.is_whitespace() && !matches!(c, ',' | '{' | '}')).collect()
 }

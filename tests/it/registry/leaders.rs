@@ -27,7 +27,7 @@ fn schema(name: &str) -> String {
     json!({"type": "fixed", "name": name, "size": 1}).to_string()
 }
 
-/// Registers a schema of its own under the subject `name`, as a client does that tries again.
+/// Registers a unique schema under the subject `name`, with retries.
 fn register(url: &str, name: &str) -> i64 {
     let request = json!({"schema": schema(name)});
     eventually("the schema has an id", || http(url, "POST", &format!("/subjects/{name}/versions"), &[], Some(&request))?.1["id"].as_i64())
@@ -37,7 +37,7 @@ fn leads(registry: &Registry) -> bool {
     registry.get("/metrics").as_str().expect("text").contains("\nschema_registry_leader 1")
 }
 
-/// Checks that an instance which reads the topic from its start agrees with all ids that were given.
+/// Checks that a fresh instance agrees with all ids that were assigned.
 fn check(broker: &Broker, ids: &BTreeMap<String, i64>) {
     let fresh = Registry::start(broker, &["schema.registry.group.id=fresh"]);
     for (name, id) in ids {

@@ -24,10 +24,8 @@ pub(crate) fn start() -> (Broker, Registry) {
     (broker, registry)
 }
 
-/// A running registry, killed when dropped.
 pub(crate) struct Registry {
     process: Process,
-    /// Such as `http://127.0.0.1:40123`.
     pub(crate) url: String,
 }
 

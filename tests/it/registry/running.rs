@@ -1,4 +1,4 @@
-//! How a registry starts, what it demands of its topic, and whom it admits.
+//! Tests of registry startup, its topic requirements and authentication.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};

@@ -1,4 +1,4 @@
-//! `ottla schemas` against a real registry: what it prints, its exit codes, and what it leaves alone.
+//! Tests of `ottla schemas` against a real registry: output, exit codes and side effects.
 
 use std::process::{Command, Stdio};
 
@@ -32,7 +32,7 @@ impl User {
         command
     }
 
-    /// Runs `ottla schemas`, which must end with this code. Returns standard output, then standard error.
+    /// Runs `ottla schemas` and asserts its exit code. Returns stdout followed by stderr.
     #[track_caller]
     fn run(&self, line: &str, code: i32) -> String {
         let output = self.ottla().arg("schemas").args(line.split_whitespace()).output().unwrap();

@@ -1,5 +1,4 @@
-//! A broker of MSK and an STS on loopback. They check signatures as AWS documents them, and share no
-//! code with the client's signer.
+//! Mocks of MSK and STS. They verify signatures per AWS's docs, sharing no code with our signer.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -14,8 +13,7 @@ use ring::{digest, hmac};
 use super::web::{Asked, Web};
 use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata};
 
-/// The secret key of every access key id is `s3cret/ID`. An id that begins with `ASIA` needs this
-/// session token.
+/// The session token for key ids that start with `ASIA`. Every secret key is `s3cret/ID`.
 pub(super) const SESSION_TOKEN: &str = "s3cret+token/a=";
 
 type Fields = BTreeMap<String, String>;
@@ -135,7 +133,7 @@ pub(super) fn verify_request(asked: &Asked) -> Option<String> {
     verify(&canonical, credential, asked.header("x-amz-date"), asked.header("x-amz-security-token"), "sts", signature)
 }
 
-/// Starts an STS that gives the role `…/NAME` the access key id `ASIA-NAME`, and denies the role `denied`.
+/// Starts an STS that gives role `…/NAME` the key id `ASIA-NAME`, and denies the role `denied`.
 pub(super) fn sts() -> Web {
     Web::start(|asked| {
         let fields = fields(&asked.body);

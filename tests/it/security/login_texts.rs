@@ -1,4 +1,4 @@
-//! Properties of the parsers for commands, AWS's files and answers, and `NO_PROXY`.
+//! Property tests for the parsers of commands, AWS files and responses, and `NO_PROXY`.
 
 use std::collections::BTreeMap;
 

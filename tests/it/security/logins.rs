@@ -1,4 +1,4 @@
-//! SASL on a connection: who gets in, what the others are told, and sessions that end.
+//! Tests of SASL authentication, its error messages and session expiry.
 
 use bytes::Bytes;
 use ottla::broker::dispatch::SERVED;
@@ -22,7 +22,6 @@ pub(super) fn handshake(connection: &mut Connection, mechanism: &str, version: i
     )
 }
 
-/// Logs alice or bob in.
 fn log_in(connection: &mut Connection, user: &str) -> SaslAuthenticateResponse {
     assert_eq!(handshake(connection, "PLAIN", 1), ErrorCode::None);
     let auth_bytes = format!("\0{user}\0s3cret-{}", &user[..1]).into();

@@ -1,4 +1,4 @@
-//! TLS and logins over the wire: a real broker with secured listeners, and our client core and tools.
+//! Tests of TLS and SASL between a real broker and our client and tools.
 
 mod aws_mock;
 mod commands;
@@ -28,10 +28,9 @@ use test_support::broker::{Broker, command};
 use test_support::call::{Call, call};
 use test_support::wait::TIMEOUT;
 
-/// Every password of these tests contains it, and no log may.
+/// A substring of every test password. It must never appear in a log.
 const SECRET: &str = "s3cret";
 
-/// The login of alice by PLAIN.
 const ALICE: &str = "sasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password=s3cret-a";
 
 /// A broker with a listener for each protocol, named as the protocol. PLAIN knows alice and bob.
@@ -99,7 +98,7 @@ impl Secured {
         }
     }
 
-    /// The properties of a client of a listener that trusts the authority. The lines of `more` take precedence.
+    /// Returns client properties that trust the test CA. The lines in `more` take precedence.
     fn properties(&self, protocol: &str, more: &str) -> String {
         let (address, dir) = (self.address(protocol), self.dir.path().display());
         format!(

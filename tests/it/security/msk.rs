@@ -1,4 +1,4 @@
-//! Logins with AWS IAM, against mocks: which identity each set-up gives, and that none gives another.
+//! Tests that each AWS IAM setup authenticates as the right identity, against mocks.
 
 use ottla::protocol::api_key::ApiKey;
 use ottla::security::internal::{AwsCredentials, SignedRequest, Signer, region_of_host, sts_url};
@@ -9,7 +9,7 @@ use super::aws_mock::{self, Msk, SESSION_TOKEN};
 use super::web::{Asked, Web};
 use super::{fails, succeeds};
 
-/// The two files that AWS documents, each up to the options of its module.
+/// The two client configs that AWS documents, up to the login module's options.
 const IAM: &str = "sasl.mechanism=AWS_MSK_IAM\nsasl.client.callback.handler.class=software.amazon.msk.auth.iam.IAMClientCallbackHandler\n\
     sasl.jaas.config=software.amazon.msk.auth.iam.IAMLoginModule required";
 const OAUTH: &str = "sasl.mechanism=OAUTHBEARER\n\

@@ -1,4 +1,4 @@
-//! OAUTHBEARER with an issuer on loopback, which serves its keys to the broker and tokens to clients.
+//! Tests of OAUTHBEARER with a local issuer that serves keys and tokens.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -15,7 +15,7 @@ use super::{SECRET, Secured};
 
 pub(super) struct Issuer {
     pub(super) url: String,
-    /// The number of its only key.
+    /// Selects the issuer's only signing key.
     key: AtomicU8,
 }
 

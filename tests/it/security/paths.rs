@@ -1,4 +1,4 @@
-//! Certificate paths that another implementation has made (`tests/golden/tls/make-paths`), before a client and before a listener.
+//! Tests client and broker validation of third-party chains (`tests/golden/tls/make-paths`).
 
 use ottla::security::security_protocol::SecurityProtocol;
 use ottla::security::settings::Settings;

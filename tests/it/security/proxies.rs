@@ -1,5 +1,4 @@
-//! A proxy between a tool and its issuer. All three are on loopback, which is exempt unless a test
-//! says otherwise.
+//! Tests of an HTTP proxy to the token issuer. By default, loopback addresses bypass a proxy.
 
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
@@ -58,7 +57,7 @@ async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_wh
     assert_eq!(tunnels(), [""; 0]);
     succeeds(list(&closed).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword=s3cret@ -Dhttp.nonProxyHosts="))).await;
     assert_eq!(tunnels(), [format!("CONNECT {closed}")]);
-    // Java's options put the proxy first. One that refuses leaves the direct way.
+    // With Java's options the proxy is tried first, then a direct connection if it refuses.
     for password in ["s3cret@", "wrong"] {
         succeeds(list(address).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword={password} -Dhttp.nonProxyHosts="))).await;
         assert_eq!(tunnels(), [format!("CONNECT {address}")]);

@@ -1,4 +1,4 @@
-//! A running node takes new certificates only when they work in both directions, however they come.
+//! Tests that a running node accepts only new certificates that work as client and as server.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -28,7 +28,6 @@ fn bad_keystores(authority: &Authority) -> Vec<(String, &'static str)> {
     ]
 }
 
-/// Makes the node look at its files now.
 async fn look(node: &Secured) {
     node.configs("--alter --broker 1 --add-config log.retention.ms=1000000").await.expect("set");
 }
@@ -112,7 +111,7 @@ async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
     node.logged("listener SSL uses its new certificates");
     node.connect("SSL", &holder(&node, &left)).await.expect("not revoked yet");
 
-    // A keystore that is broken at the same time does not hold the list up.
+    // A broken keystore must not block reloading the CRL.
     replace(&node, "server.pem", "");
     replace(&node, "crl.pem", &list(&[&left.certificate], Validity::days(9)));
     let end = Instant::now() + TIMEOUT;
@@ -157,7 +156,7 @@ async fn a_lost_list_lets_no_revoked_user_in_while_the_node_runs_or_after_a_rest
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && said.contains("no longer has the list of \"CN=other ca\""), "{said}");
 
-    // An authority that has left the truststore needs no list, and the advice holds for one that stays.
+    // A CA that has left the truststore needs no CRL, and the hint works for one that remains.
     let note = dir.path().join(said.trim_end().rsplit(' ').next().expect("a file"));
     let noted = std::fs::read_to_string(&note).expect("the note");
     std::fs::write(dir.path().join("ca.pem"), authority.certificate()).expect("written");
@@ -167,7 +166,7 @@ async fn a_lost_list_lets_no_revoked_user_in_while_the_node_runs_or_after_a_rest
     let node = Secured { broker: serve(&dir), authority, dir };
     node.connect("SSL", &holder(&node, &left)).await.expect("its authority may have no list");
 
-    // The list of an authority that is not in the truststore may be that of an intermediate one.
+    // A CRL from a CA outside the truststore may belong to an intermediate CA.
     replace(&node, "crl.pem", &(own_list.clone() + &new_authority("CN=middle ca").revoke(&[], Validity::days(9)).expect("a list")));
     look(&node).await;
     node.logged("listener SSL uses its new certificates");

@@ -1,4 +1,4 @@
-//! Listeners with TLS: records, certificates of every kind of wrong, and new ones while the broker runs.
+//! Tests of TLS listeners: data transfer, invalid certificates and live renewal.
 
 use test_support::connection::Connection;
 use test_support::wait::wait_until;

@@ -1,4 +1,4 @@
-//! Every port has every guard.
+//! Tests that every HTTP port enforces the same security checks and limits.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -26,7 +26,7 @@ const SERVICES: [&str; 4] = ["schema-registry", "connect", "sql", "ui"];
 struct Node {
     process: Process,
     dir: tempfile::TempDir,
-    /// What follows `ready on`, by the name before it. It also has the port of the `metrics`.
+    /// The URL from each `NAME ready on URL` line, by name, plus that of `metrics`.
     urls: BTreeMap<String, String>,
 }
 
@@ -35,7 +35,7 @@ impl Node {
         Node::start_by(program("ottla"), with, more)
     }
 
-    /// `command` ends with the program.
+    /// Starts a node through `command`, whose last word is the ottla executable.
     fn start_by(mut command: Command, with: &str, more: &[&str]) -> Node {
         let (dir, metrics) = (tempfile::tempdir().expect("a directory"), free_address());
         let file = |name: &str| std::fs::File::create(dir.path().join(name)).expect("a file");
@@ -75,7 +75,6 @@ impl Node {
         eventually(format!("the log has {parts:?}"), || self.log().lines().find(|line| parts.iter().all(|it| line.contains(it))).map(drop));
     }
 
-    /// `HOST:PORT`.
     fn address(&self, name: &str) -> &str {
         self.urls[name].split('/').nth(2).expect("a URL")
     }
@@ -86,8 +85,7 @@ impl Node {
         command.stdin(Stdio::null()).output().expect("it runs")
     }
 
-    /// Sends `METHOD PATH [BODY]` without TLS. `headers` are whole lines. Returns the status, and all of
-    /// the response.
+    /// Sends `METHOD PATH [BODY]` and header lines without TLS. Returns status and raw response.
     fn ask(&self, name: &str, request: &str, headers: &[&str]) -> Option<(u16, String)> {
         let (mut parts, address) = (request.splitn(3, ' '), self.address(name));
         let (method, path, body) = (parts.next()?, parts.next()?, parts.next().unwrap_or_default());

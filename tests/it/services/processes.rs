@@ -1,4 +1,4 @@
-//! Each service has a process of its own, which the node starts again and which ends with the node.
+//! Tests that each service runs in its own process, which the node restarts and stops.
 
 use std::io::Write;
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Under `--secure` the broker's users log in to the services, and get no more there than their ACLs say.
+//! Tests that under `--secure` the services authenticate broker users and enforce their ACLs.
 
 use std::sync::Arc;
 
@@ -163,7 +163,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
         &sql(&[&declare("orders"), &declare("pay"), totals, "INSERT INTO orders VALUES ('a', 1);"].concat()),
     );
     let look_up = sql("SELECT * FROM totals WHERE k = 'a';");
-    // The plan of this look-up is now kept for all.
+    // This caches the pull query's plan for all users.
     secured.succeeds(&secured.admin, "sql", &look_up);
     secured.allow("--operation Read --topic orders");
     secured.allow("--operation Create --operation Write --topic own");
@@ -223,7 +223,7 @@ fn a_user_of_the_sql_server_alone_does_not_get_its_siblings() {
         sql(&format!("CREATE STREAM `{topic}` (v STRING) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='{format}', PARTITIONS=1);"))
     };
     secured.succeeds(ANN, "sql", &declare("plain", "JSON"));
-    secured.is_denied("sql", &sql(FILE_SOURCE), "Connect does not admit your login");
+    secured.is_denied("sql", &sql(FILE_SOURCE), "Connect rejected your credentials");
     for topic in ["_schemas", "ottla-connect-configs"] {
         secured.is_denied("sql", &declare(topic, "KAFKA"), "holds the state of another service");
         secured.is_denied("sql", &sql(&format!("PRINT '{topic}' FROM BEGINNING;")), "holds the state of another service");

@@ -1,4 +1,4 @@
-//! A node with `--with schema-registry` validates schemas against that registry, without any setting.
+//! Tests that a node with `--with schema-registry` validates against it without configuration.
 
 use std::process::{Output, Stdio};
 
@@ -6,8 +6,7 @@ use test_support::programs::program;
 
 use super::Node;
 
-/// Creates a topic that validates, and returns what the producer says to a record with an id that
-/// only the registry can call unknown.
+/// Produces an unregistered schema id to a new validating topic, and returns the error.
 fn refusal(node: &Node, options: &[&str]) -> String {
     let run = |words: &str, input: Stdio| -> Output {
         let mut command = program("ottla");

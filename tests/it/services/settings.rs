@@ -1,4 +1,4 @@
-//! A setting that secures a service is obeyed or refused, wherever it stands.
+//! Tests that a service's security setting is applied or rejected, wherever it is set.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

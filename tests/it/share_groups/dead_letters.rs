@@ -79,7 +79,7 @@ impl Fixture {
         describe(&mut self.connection).expect("a partition").lag
     }
 
-    /// Waits until the group has no lag, and returns the value and the headers of each letter.
+    /// Waits until the group has no lag. Returns each dead-letter record's value and headers.
     fn letters(&mut self) -> Vec<(Option<String>, String)> {
         wait_until("the group has no lag", || self.lag() == 0);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

@@ -12,7 +12,7 @@ const REJECT: i8 = 3;
 fn a_group_begins_by_time_in_the_bucket_skips_aborted_records_and_copies_dead_letters() {
     let tiered = Tiered::start(1, &["group.share.assignment.interval.ms=0"]);
     tiered.create("t", "1", &[]);
-    // These have a time long ago.
+    // These records have old timestamps.
     tiered.produce("t", 0..5);
     let mut connection = tiered.leader("t");
     let mut producer = Producer::new(&mut connection, "id", true);

@@ -1,4 +1,4 @@
-//! Leaders that lack something: records, their log start, or a part of the list of segments.
+//! Tests of new leaders that lack records, their log start offset or remote segment metadata.
 
 use ottla::protocol::error_code::ErrorCode;
 use rustix::process::Signal;
@@ -53,7 +53,7 @@ pub(super) fn stored_starts(tiered: &Tiered) -> Vec<i64> {
     names.iter().filter_map(|path| path.file_name()?.to_str()?.split('-').nth(1)?.parse().ok()).collect()
 }
 
-/// Waits until a leader has said that it waits for the store, or serves. Returns whether it refuses.
+/// Waits until the leader serves or reports waiting for the store. Returns `true` if it waits.
 fn refuses(tiered: &Tiered, topic: &str) -> bool {
     let refuses = || tiered.node(1).connect().fetch(topic, 0, 0).error_code == ErrorCode::NotLeaderOrFollower.code();
     wait_until("the leader has decided", || tiered.log(1).contains("serves nobody until it knows the remote records") || !refuses());
@@ -155,7 +155,7 @@ fn a_leader_without_its_records_does_not_believe_a_list_that_has_lost_its_end() 
             break_store(&tiered);
             tiered.start_node(1);
             assert!(refuses(&tiered, "empty") && refuses(&tiered, "short"));
-            // This stop is clean, so only the logs can remember.
+            // After this clean shutdown, only the logs themselves still record the loss.
             stop(&mut tiered, 1);
             mend_store(&tiered);
         }
@@ -234,7 +234,7 @@ fn the_only_replica_follows_the_store_when_its_disk_was_set_back() {
     tiered.await_remote_segments("expired", &[]);
     stop(&mut tiered, 1);
 
-    // The list stays, as if another broker had it.
+    // Keep the remote segment metadata, as if another broker hosted it.
     for log in topics.map(|topic| format!("{topic}-0")) {
         lose(&tiered, &[&log]);
         copy_dir(&snapshot.join(&log), &tiered.data(1).join(&log));

@@ -45,9 +45,9 @@ group.initial.rebalance.delay.ms=0
 broker.heartbeat.interval.ms=300
 ";
 
-/// One node with both roles, or the brokers 1 to n and the controller 0, so that any broker can stop.
+/// One combined node, or controller 0 and brokers 1 to n, so that any broker can be stopped.
 pub(crate) struct Tiered {
-    /// By node id. They end before `dir`.
+    /// Indexed by node id. Declared before `dir`, so that they are dropped first.
     processes: Vec<Option<Broker>>,
     pub(crate) dir: TempDir,
 }
@@ -122,7 +122,6 @@ impl Tiered {
         self.processes[id].as_ref().expect("it runs")
     }
 
-    /// Returns what a node has logged in all its runs.
     pub(crate) fn log(&self, id: usize) -> String {
         std::fs::read_to_string(self.dir.path().join(format!("{id}.log"))).unwrap_or_default()
     }
@@ -155,7 +154,7 @@ impl Tiered {
         self.tool(&format!("kafka-topics --create --topic {topic} --replica-assignment {assignment} --config {configs}"));
     }
 
-    /// Sets configs of a topic, which commas separate.
+    /// Sets comma-separated topic configs.
     pub(crate) fn alter(&self, topic: &str, configs: &str) {
         self.tool(&format!("kafka-configs --alter --topic {topic} --add-config {configs}"));
     }
@@ -220,7 +219,7 @@ impl Tiered {
         wait_until(format!("ListOffsets {timestamp} of {topic} gives {offset}"), || self.offset(topic, timestamp) == offset);
     }
 
-    /// Returns the numbers at these offsets of partition 0. It asks again where a consumer would.
+    /// Returns the numbers at these offsets of partition 0, retrying like a consumer.
     pub(crate) fn read(&self, topic: &str, offsets: Range<i64>) -> Vec<i64> {
         let (mut numbers, mut next) = (Vec::new(), offsets.start);
         wait_until(format!("{offsets:?} of {topic} are read"), || {
@@ -236,7 +235,7 @@ impl Tiered {
         numbers
     }
 
-    /// Asserts that each of these offsets has its own number.
+    /// Asserts that the record at each of these offsets has that offset as its number.
     pub(crate) fn assert_has(&self, topic: &str, offsets: Range<i64>) {
         assert_eq!(self.read(topic, offsets.clone()), Vec::from_iter(offsets));
     }

@@ -98,7 +98,7 @@ impl Node {
         ErrorCode::from_code(found.error_code).into_result().map(|()| (found.offset, found.timestamp, found.leader_epoch))
     }
 
-    /// Disturbs one operation on the objects whose keys contain `part`.
+    /// Injects a fault into one operation on the objects whose keys contain `part`.
     pub(super) fn disturb(&self, disturbed: Operation, part: &'static str, fault: Fault) {
         self.store.set_faults(move |operation, key| (operation == disturbed && key.contains(part)).then_some(fault));
     }

@@ -23,7 +23,7 @@ use test_support::records::{batch, batch_of};
 const PRODUCER: i64 = 7;
 /// The history of [`Disks::filled`], which has a segment for each epoch.
 const EPOCHS: [(i32, i64); 4] = [(0, 0), (1, 3), (2, 6), (3, 9)];
-/// Its marker has the offset 10.
+/// The aborted transaction, whose marker is at offset 10.
 const ABORTED: [AbortedTransaction; 1] = [AbortedTransaction { producer_id: PRODUCER, first_offset: 1 }];
 
 fn tiered() -> Option<TierConfig> {
@@ -161,7 +161,7 @@ fn kafka_15351_and_16146_no_restart_raises_the_log_start() {
         if let Some(text) = checkpoint {
             std::fs::write(&path, text).expect("written");
         }
-        // This start ends before it has the topic's config.
+        // This run shuts down before it has received the topic's config.
         disks.load().shutdown(1);
         assert_eq!(read_offsets(&path).expect("read").get(&name()), Some(&0));
         let (_dirs, log) = disks.start();
@@ -174,7 +174,7 @@ fn kafka_15351_and_16146_no_restart_raises_the_log_start() {
 
 #[test]
 fn recovery_without_the_first_snapshot_keeps_a_transaction_that_began_in_the_store() {
-    // The index shows where it began in the first case, and the next snapshot in the second.
+    // The transaction's start comes from the index in case one, and from the next snapshot in two.
     for (local_start, loses_index) in [(9, false), (6, true)] {
         let (disks, ..) = Disks::filled(local_start);
         std::fs::write(disks.segment(local_start, "snapshot"), "torn").expect("written");
@@ -389,7 +389,7 @@ fn switching_off_moves_the_start_for_good_also_across_a_restart() {
             dirs = disks.load();
         }
         dirs.log(&name()).expect("loaded").set_tier_config(None).expect("set");
-        // The sweep of each second writes the checkpoint.
+        // This periodic sweep also writes the checkpoint.
         dirs.remove_deleted();
         drop(dirs);
         assert_eq!(ends(&disks.start().1), (6, 6, 12));

@@ -1,4 +1,4 @@
-//! `__remote_log_metadata`: its guards, its loss, and its logins.
+//! Tests of `__remote_log_metadata`: write protection, recovery and authentication.
 
 use ottla::client::producer::partition_for_key;
 use ottla::common::uuid::Uuid;
@@ -22,7 +22,7 @@ fn records_go_to_the_partition_that_kafka_chooses() {
 
 #[test]
 fn a_segment_takes_less_than_150_bytes() {
-    // The table of ids has just doubled at the last count.
+    // The last count is the worst case: the id table has just doubled.
     for count in [1000, 20_000, 28_700] {
         let mut list = SegmentList::default();
         let held = allocation_counter::measure(|| {

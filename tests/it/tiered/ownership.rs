@@ -80,13 +80,13 @@ fn a_copy_at_the_same_address_and_path_leaves_the_store_alone_until_the_operator
     copy_dir(&original, &tiered.data(1));
     let created = |dir: &Path| dir.metadata().and_then(|it| it.created()).ok();
     if created(&original) == created(&tiered.data(1)) {
-        // This file system has no times of creation, so only another path shows the copy.
+        // This file system has no creation times, so only a different path reveals the copy.
         let elsewhere = tiered.dir.path().join("elsewhere");
         copy_dir(&original, &elsewhere);
         tiered.configure(1, &[&format!("log.dirs={}", elsewhere.display())]);
     }
     let store = tiered.store();
-    // Any start takes back that the last stop was clean, which only makes a restore more careful.
+    // Every start removes the clean shutdown marker, which only makes a restore more cautious.
     let is_kept = |path: &PathBuf| !path.ends_with("stopped/1");
     let contents = || files(&store).into_iter().filter(is_kept).map(|path| (std::fs::read(&path).ok(), path)).collect::<Vec<_>>();
     let before = contents();

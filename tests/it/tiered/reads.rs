@@ -1,4 +1,4 @@
-//! Reads below the local start. Most tests ask the same before and after the records leave the disk.
+//! Tests of remote reads. Most compare the results before and after the records are offloaded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -22,10 +22,10 @@ use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, value};
 use super::in_memory::Node;
 use crate::broker::transactions::Producer;
 
-/// A fetch ends with its records, however loaded the machine is.
+/// So long that a fetch always returns its records, however loaded the machine is.
 const PATIENT: (&str, &str) = ("remote.fetch.max.wait.ms", "600000");
 const HASTY: (&str, &str) = ("remote.fetch.max.wait.ms", "20");
-/// It is smaller than a batch.
+/// A chunk size that is smaller than a batch.
 const SMALL_CHUNKS: (&str, &str) = ("rsm.config.chunk.size", "1024");
 const HANG: Fault = Fault::Delay(Duration::from_secs(3600));
 const MAX_TIMESTAMP: i64 = -3;
@@ -55,8 +55,7 @@ fn batches(data: &PartitionData) -> Vec<(i64, u32, bool)> {
     found
 }
 
-/// Fetches at each offset, with each isolation and several limits, before and after `offload`. Returns
-/// the number of aborted batches that it has seen.
+/// Asserts that all fetches return the same after `offload`. Returns the aborted batch count.
 fn assert_reads_stay(node: &Node, offload: impl FnOnce()) -> usize {
     let (mut connection, end) = (node.connect(), node.list(0, -1, 0).expect("an end").0);
     let mut read_all = || {
@@ -285,7 +284,7 @@ fn a_hole_in_the_list_is_an_error_and_not_a_jump() {
     tiered.produce("t", 0..35);
     tiered.await_offset("t", EARLIEST_LOCAL, 30);
     tiered.take(1).terminate();
-    // The leader makes a new list from the objects, of which the middle ones are gone.
+    // The leader rebuilds its segment metadata from the objects, of which the middle ones are gone.
     for partition in 0..3 {
         for file in std::fs::read_dir(tiered.data(1).join(format!("__remote_log_metadata-{partition}"))).expect("listed").flatten() {
             if file.file_name() != "partition.metadata" {

@@ -282,7 +282,7 @@ fn a_follower_leaves_its_gap_to_the_store_and_keeps_the_rest() {
     tiered.start_node(2);
     await_isr(&tiered, "t", &[1, 2]);
     assert_eq!(tiered.local_segments(2, "t"), [20, 30, 40]);
-    // Below the minimum, the new leader could not raise a high watermark that lags by a fetch.
+    // Below min ISR, the new leader could not advance a high watermark that lags by one fetch.
     tiered.alter("t", "min.insync.replicas=1");
     stop(&mut tiered, 1);
     tiered.assert_has("t", 0..45);

@@ -42,7 +42,7 @@ fn uploads_and_stays_with_its_store(data: &str) {
     assert_refuses(dir, data, &format!("start it with --remote {store}"));
     assert_refuses(dir, &format!("{data} --remote other"), "in another store");
     assert_refuses(dir, &format!("{data}-new --remote store"), &format!("ottla restore --from {store}"));
-    // A store that is away stops no start, and no empty one takes its place.
+    // A missing store does not block startup, and is not replaced by an empty one.
     std::fs::rename(&store, dir.join("away")).unwrap();
     assert_eq!(start(dir, &format!("{data} --remote file://{store}/")).terminate(), Some(0));
     assert!(!Path::new(&store).exists());

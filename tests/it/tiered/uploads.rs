@@ -71,7 +71,7 @@ fn a_new_leader_makes_the_sweep_that_the_last_one_had_planned() {
     produce(&mut broker, 0..25);
     wait_until("two segments have left the disk", || list_offset(&mut broker, "t", EARLIEST_LOCAL) == Some(20));
     drop(node);
-    // The list has no trace of this upload, as after an unclean election in its topic.
+    // The segment metadata lacks this upload, as after an unclean election in the metadata topic.
     let (listed, bytes) = store.objects().into_iter().find(|(key, _)| key.starts_with("t-")).expect("an object");
     let unlisted = format!("{}/{:020}-NbEnuYotRXmaCYoPCJcQKQ.log", listed.rsplit_once('/').expect("a folder").0, 0);
     store.insert(&unlisted, bytes);

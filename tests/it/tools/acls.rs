@@ -18,7 +18,7 @@ use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_f
 /// A binding as a deletion reports it.
 type Binding = DeleteAclsMatchingAcl;
 
-/// Does a filter select the binding? Names and types are compared, not matched.
+/// Returns whether a filter selects the binding, by equality instead of pattern matching.
 fn selects(resource: (i8, &Option<String>), entry: (&Option<String>, i8), binding: &Binding) -> bool {
     const ANY: i8 = 1;
     let is = |wanted: &Option<String>, actual: &str| wanted.as_ref().is_none_or(|wanted| wanted == actual);
@@ -28,7 +28,7 @@ fn selects(resource: (i8, &Option<String>), entry: (&Option<String>, i8), bindin
         && (entry.1 == ANY || entry.1 == binding.operation)
 }
 
-/// A broker that keeps what it is given.
+/// Starts a fake broker that stores ACLs.
 async fn broker() -> FakeBroker {
     let bound = Bound::new().await;
     let port = bound.port();
@@ -81,7 +81,7 @@ async fn broker() -> FakeBroker {
         .start()
 }
 
-/// Calls one after the other, without the address of the broker.
+/// Runs the commands in order, and returns their transcripts without the broker's address.
 async fn calls(broker: &FakeBroker, lines: &[&str]) -> String {
     let server = format!("--bootstrap-server {} ", broker.address);
     let mut transcripts = String::new();

@@ -132,7 +132,7 @@ async fn with_the_switch_streams_and_codes_are_kafkas() {
         "{file}"
     );
     assert!(!file.contains("exit code"), "{file}");
-    // Kafka's tool finds out when it is at work already.
+    // Kafka's tool detects these errors only after argument parsing.
     for (line, value, option) in [
         ("--reset-offsets --group g --topic t --dry-run --to-offset x", "x", "to-offset"),
         ("--reset-offsets --group g --topic t --dry-run --shift-by x", "x", "shift-by"),
@@ -169,7 +169,7 @@ async fn links_are_named_as_the_tools_and_are_the_tools() {
             "{made}"
         );
     }
-    // With the names that Apache's scripts have, and tutorials with them.
+    // Also test the `.sh` name, which Apache's scripts and the tutorials use.
     for name in ["kafka-topics", "kafka-topics.sh"] {
         let output = std::process::Command::new(bin.join(name)).arg("--version").env_remove("KAFKA_CLI_COMPAT").output();
         assert!(String::from_utf8_lossy(&output.expect("runs").stdout).starts_with("4.3.0"), "{name}");

@@ -76,7 +76,7 @@ async fn from_the_topics_to_one_record() {
     screen.until("only the notice", |screen| text(screen).contains("KAFKA_LOG has no effect") && !text(screen).contains("DEBUG")).await;
 }
 
-/// Waits until the screen has the orders from `newest` down, one after the other, and is not reading more.
+/// Waits until the screen is idle and shows consecutive orders from `newest` down.
 async fn page_from(screen: &Screen, newest: i64) {
     let keys =
         |screen: &vt100::Screen| -> Vec<i64> { text(screen).split(' ').filter_map(|word| word.strip_prefix('k')?.parse().ok()).collect() };
@@ -146,7 +146,7 @@ async fn searching_and_following() {
     screen.shows(&["7 found in 1,002 records"]).await.selects("5000").await;
     screen.keys("w").keys(CLEAR).keys("last(repeat(1))\r").shows(&["the condition was stopped"]).await;
     screen.keys("w").keys(CLEAR).keys("\r").shows(&["Following", "5001"]).await;
-    // A burst is more than one look shows. What it has left out comes with scrolling.
+    // One refresh cannot show the whole burst. Scrolling loads the rest.
     let burst = |n: i64| json!({"partition": 3, "key": format!("k{n}"), "value": "burst"});
     write(&broker, "orders", (10_000..10_300).map(burst)).await;
     for page in (0..15).rev() {

@@ -111,7 +111,7 @@ async fn revoking_a_user_ends_the_certificates_of_all_runs() {
     let dir = tempfile::tempdir().expect("a directory");
     let of = |user: &str| settings(&dir.path().join(format!("users/{user}/client-mtls.properties")));
     certificates(dir.path(), ". --user alice --user bob").await;
-    // Former releases kept no ledger.
+    // Earlier releases kept no list of issued certificates.
     let state = dir.path().join("authority.json");
     let mut json: Value = serde_json::from_slice(&fs::read(&state).expect("readable")).expect("JSON");
     json.as_object_mut().expect("an object").remove("issued").expect("a ledger");

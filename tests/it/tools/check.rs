@@ -39,7 +39,7 @@ pub(super) fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// What `ottla check` says, with `DIR` for the directory, and whether it found nothing.
+/// Returns the output of `ottla check`, with the directory as `DIR`, and whether it passed.
 async fn check(data: &Path, flags: &str) -> (String, bool) {
     let output = call(&format!("ottla check{flags}")).argument(&data.display().to_string()).output().await;
     let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
@@ -172,7 +172,7 @@ async fn a_torn_tail_and_a_missing_committed_record_are_told_apart() {
     assert!(said.contains("records of t-0 up to offset 20 were committed, but the log ends at 18; recovery leaves it as it is"), "{said}");
 }
 
-/// A batch of one record with a value that fills half a segment, and a small one; each with a key.
+/// Returns a batch of two keyed records: one that fills half a segment, and a small one.
 fn large_batch(number: usize) -> bytes::Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     for (key, value) in [("a", format!("{number}{}", "x".repeat(600_000))), ("b", "b".to_owned())] {
@@ -181,7 +181,7 @@ fn large_batch(number: usize) -> bytes::Bytes {
     builder.finish().expect("a batch")
 }
 
-/// A stopped broker's directory: topic `t` with a segment for each of eight batches of two records.
+/// Returns a stopped broker's directory, whose topic `t` has eight segments of one batch each.
 fn many_segments(configs: &[(&str, &str)]) -> (tempfile::TempDir, PathBuf) {
     let (dir, data) = data_dir();
     let broker = Broker::start_in(&data);

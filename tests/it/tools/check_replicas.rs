@@ -12,7 +12,7 @@ use super::check::{damage, positions, stopped};
 /// The directories of three stopped nodes with equal replicas.
 struct Nodes {
     _dir: tempfile::TempDir,
-    /// That of node 1, beside which the others are.
+    /// Node 1's directory. The others are its siblings.
     first: PathBuf,
 }
 
@@ -38,7 +38,7 @@ impl Nodes {
         fs::write(&path, text.lines().map(line).collect::<String>()).expect("written");
     }
 
-    /// What `ottla check` says of all nodes, with `DIR-1` for the directory of node 1, and whether it found nothing.
+    /// Returns the output of `ottla check` (node 1's directory is `DIR-1`) and whether it passed.
     async fn check(&self, flags: &str) -> (String, bool) {
         let mut command =
             (1..=3).fold(call(&format!("ottla check{flags}")), |call, id| call.argument(&self.data(id).display().to_string()));

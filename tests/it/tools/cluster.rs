@@ -95,7 +95,7 @@ async fn the_last_replica_is_given_up_only_by_force() {
     );
     let kafkas = |line: &str| call(&format!("kafka-cluster {line} --id 1 -b {}", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3");
     refused(kafkas("drain"), "invalid choice: 'drain'").await;
-    // Kafka's tool sends the request, which only a node that is a cluster of its own refuses.
+    // Kafka's tool sends the request without checking. Only a single-node cluster rejects it.
     let said = kafkas("unregister").transcript().await;
     assert!(said.ends_with("exit code 1\n") && !said.contains("still holds"), "{said}");
 }

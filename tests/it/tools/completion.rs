@@ -1,5 +1,4 @@
-//! What Tab offers, and what it inserts in a real bash. `tests/interop/completion.py` has the other
-//! shells.
+//! Tests of shell completion, also in a real bash. `tests/interop/completion.py` has other shells.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -106,7 +105,7 @@ async fn every_argument_has_its_completion() {
     let undecided: Vec<String> = rows.iter().filter(|row| row[2] == "?").map(|row| row[..2].join(" ")).collect();
     assert!(undecided.is_empty(), "say in crates/tools/commands/src/names/kinds.rs what these take: {undecided:#?}");
 
-    // Each kind that needs nothing else on the line is tried with one of its flags.
+    // Test one flag for each completion kind that needs no other arguments.
     let user = User::new().await;
     let needs_more = ["Free", "Cluster", "Partitions", "Subjects", "Versions", "References", "Certified", "Entities", "Addresses"];
     let tried = rows.iter().filter(|row| row[1].starts_with("--") && !needs_more.iter().any(|kind| row[2].starts_with(kind)));

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use super::session;
 use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
 
-/// Two records that have everything, with these timestamps.
+/// Returns two records with all fields set, and these timestamps.
 fn rich(first: i64, second: i64) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     let header = |key: &'static [u8], value: Option<&'static [u8]>| RecordHeader {
@@ -375,7 +375,7 @@ async fn without_a_leader() -> FakeBroker {
             partitions: asked.partitions.iter().map(partition).collect(),
             ..Default::default()
         };
-        // Nothing new: as a broker that holds the fetch back.
+        // No new records: simulate a long poll.
         match request.topics.iter().flat_map(|topic| &topic.partitions).any(|asked| asked.fetch_offset == 0) {
             true => Action::Answer(FetchResponse { responses: request.topics.iter().map(topic).collect(), ..Default::default() }),
             false => Action::Silence,
@@ -435,7 +435,7 @@ async fn shared_by(broker: &Broker, members: usize) {
             let counts: Vec<&str> =
                 shown.lines().filter(|line| line.starts_with("x ")).filter_map(|line| line.split_whitespace().last()).collect();
             let with_one = counts.iter().filter(|count| **count == "1").count();
-            // Three that share it and a fourth that has just come look the same.
+            // Check the state too: the counts are the same while a fourth member is joining.
             if counts.len() == members && with_one == 3 && describe("--state").await.contains("Stable") {
                 return;
             }

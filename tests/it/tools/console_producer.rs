@@ -19,7 +19,7 @@ async fn send(broker: &Broker, arguments: &[&str], input: &[u8]) -> String {
     call.input(input).transcript().await.replace(&address, "BROKER").replace(" --bootstrap-server BROKER", "")
 }
 
-/// Without the line that was typed.
+/// Returns a transcript without its command line.
 fn printed(transcript: &str) -> &str {
     transcript.split_once('\n').expect("a line").1
 }
@@ -199,10 +199,10 @@ async fn a_copy_of_a_topic_is_whole_or_not_begun() {
         |topic: &str| format!("! kafka-console-producer: created topic '{topic}' with 3 partitions, because its records name them\n");
     assert_eq!(printed(&send(&broker, &["--input=json", "--topic=copy"], copied.as_bytes()).await), notice("copy"));
     assert_eq!(log(&broker, "copy", 2).len(), 1);
-    // Where that topic is in another cluster, it grows with its records.
+    // If the source topic is in another cluster, the new topic gains partitions as needed.
     let elsewhere = [record("elsewhere", 0), record("elsewhere", 2)].concat();
     assert_eq!(printed(&send(&broker, &["--input=json", "--topic=other"], elsewhere.as_bytes()).await), notice("other"));
-    // One that was there before is the user's.
+    // A topic that already existed is not changed.
     assert_eq!(
         printed(&send(&broker, &["--input=json", "--topic=one"], copied.as_bytes()).await),
         "! kafka-console-producer: topic 'one' has 1 partition, but its records come from 'three', which has 3 (nothing was sent); add \
@@ -303,7 +303,7 @@ async fn an_interrupted_call_sends_what_it_read() {
     ));
     let mut child = call.command.stdin(Stdio::piped()).spawn().expect("starts");
     let mut stdin = child.stdin.take().expect("a pipe");
-    // More than the pipe and the program's queue of blocks hold: when all is written, the first line is with the producer, where it lingers.
+    // Overfill the pipe and input queue, so that the first line is lingering in the producer.
     let mut lines = b"first\n".to_vec();
     for _ in 0..2000 {
         lines.extend([b'x'; 800]);

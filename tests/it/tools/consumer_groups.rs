@@ -239,7 +239,7 @@ async fn a_group_with_an_unreadable_assignment_is_still_described() {
         ..Default::default()
     };
     let joined = member.call(&join, 3);
-    // It ends within the number of topics.
+    // An assignment that is truncated inside its topic count.
     let assignment = Bytes::from_static(b"\0\0\0\0\xff\xff");
     let sync = SyncGroupRequest {
         group_id: "g".to_owned(),

@@ -38,7 +38,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
     assert_eq!(done(at(&broker, "ottla consume t --latest --latest-memory 1")).await, "c\told\na\tagain\n");
     send(&(0..5000).map(|key| format!("0,1,{key},v\n")).collect::<String>()).await;
     refused(at(&broker, "ottla consume t --latest --latest-memory 1"), "more than 1 MB").await;
-    // The newest value is in each partition in turn, and before the last one stands a later record.
+    // Put the newest value in each partition in turn, the second time after a later record.
     for (records, value) in [("0,10,k,one\n", "one"), ("1,1700000000000,later,x\n1,11,k,two\n", "two")] {
         send(records).await;
         assert_eq!(done(at(&broker, "ottla consume t --latest -k k --to 2020-01-01")).await, format!("k\t{value}\n"));

@@ -1,4 +1,4 @@
-//! `kafka-delegation-tokens` against a broker that gives tokens out, and against ours, which gives none to strangers.
+//! Tests of `kafka-delegation-tokens` against a fake broker, and against ours without credentials.
 
 use bytes::Bytes;
 use ottla::protocol::messages::describe_delegation_token_response::DescribedDelegationToken;
@@ -50,7 +50,7 @@ async fn a_token_is_created_shown_and_ended() {
             })
         })
         .on::<DescribeDelegationTokenRequest>(|request, _| {
-            // Nobody's tokens, if the list is empty.
+            // An empty owner list matches no tokens.
             let token = DescribedDelegationToken { token_id: "token".into(), hmac: Bytes::from_static(b"hi"), ..Default::default() };
             let tokens = if request.owners.is_some() { Vec::new() } else { vec![token] };
             Action::Answer(DescribeDelegationTokenResponse { tokens, ..Default::default() })

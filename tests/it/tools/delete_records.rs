@@ -12,7 +12,7 @@ async fn records_go_by_file_and_by_flags() {
     produce(&broker, "t", "1\n2\n3\n4\n").await;
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("offsets.json");
-    // As PowerShell saves what an editor wrote.
+    // With a byte order mark and CRLF, as PowerShell saves it.
     let text = "\u{feff}{\"Partitions\":[\r\n{\"topic\":\"t\",\"partition\":\"0\",\"offset\":1}]}\r\n";
     std::fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).expect("room");
     let by_file = format!("kafka-delete-records --offset-json-file {}", file.display());

@@ -124,7 +124,7 @@ fn asked(broker: &FakeBroker, key: Api) -> bool {
     broker.seen().iter().any(|seen| seen.api == key)
 }
 
-/// The transcript without its first line, in which the port is.
+/// Returns the transcript without its first line, which has the port.
 async fn run(broker: &FakeBroker, line: &str) -> String {
     let (program, rest) = line.split_once(' ').expect("arguments");
     let transcript = call(&format!("{program} --bootstrap-server {} {rest}", broker.servers())).transcript().await;
@@ -195,7 +195,7 @@ async fn a_dry_run_changes_nothing() {
     assert!(broker.requests::<CreateTopicsRequest>().iter().all(|(_, request)| request.validate_only));
 }
 
-/// Every change that the tools can make to [`prepare`]'s cluster, but for `--dry-run`.
+/// Every command that can change [`prepare`]'s cluster, without `--dry-run`.
 const CHANGES: &[&str] = &[
     "kafka-acls --add --allow-principal User:a --operation Read --topic t",
     "kafka-acls --remove --allow-principal User:a --operation Read --topic t",
@@ -252,7 +252,7 @@ const CHANGES: &[&str] = &[
     "ottla copy --from-group g --to-group new",
 ];
 
-/// Does the request change something? By the names of the APIs, so that a new one counts as a change.
+/// Returns whether the request is a mutation. Unknown APIs count as mutations.
 fn changes(request: &Recorded) -> bool {
     let api = Api::from_code(request.api_key).expect("a known API");
     let name = api.name();

@@ -1,4 +1,4 @@
-//! `kafka-dump-log` against what Apache Kafka's own prints of the same files, recorded by `tests/interop/record_dump_log`.
+//! Compares `kafka-dump-log` with Kafka's output, recorded by `tests/interop/record_dump_log`.
 
 use std::path::{Path, PathBuf};
 
@@ -31,7 +31,7 @@ async fn whole_outputs_are_apaches() {
     let calls = recorded();
     assert!(calls.len() > 50, "{} calls", calls.len());
     for (arguments, expected, ended_well) in calls {
-        // The recording ends the line in which Apache's tool broke off.
+        // The recording adds a newline where Apache's tool stopped mid-line.
         let output =
             call(&format!("kafka-dump-log {arguments}")).variable("KAFKA_CLI_COMPAT", "4.3").within(&golden().join("files")).output().await;
         let mut printed = String::from_utf8(output.stdout).expect("UTF-8");

@@ -1,5 +1,4 @@
-//! What a newcomer does: the examples of the README and of the tutorial, run from their own text, the
-//! tour of `ottla quickstart`, and the mistakes of the first hour.
+//! Runs the README, the tutorial and `ottla quickstart`, and tests common beginner mistakes.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -137,7 +136,7 @@ async fn the_examples_of_the_tutorial_print_what_it_shows() {
     follow(TUTORIAL, false).await;
 }
 
-/// Returns `ottla quickstart` of a program without the launchers beside it, as `cargo run` builds it.
+/// Returns `ottla quickstart` for an executable without launchers, as `cargo run` builds it.
 fn lone_tour(folder: &Path) -> Call {
     fs::hard_link(programs::path("ottla"), folder.join("ottla")).expect("a link");
     let mut command = Command::new(folder.join("ottla"));
@@ -272,7 +271,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
         ottla consume local | cat -v"#;
     assert_eq!(user.types(script).await, "^@^@^@^@^A^DBo\n^@^@^@^@^A^DCy\n^DDi\nEd\n");
     assert!(user.read("errors").contains("encodes them by subject local-value"));
-    // This long is also the name "Ad" in the schema with the id 1.
+    // These bytes are both a long and the name "Ad" encoded with schema id 1.
     let long = r#"echo '{"key": {"base64": "AAAAAAEEQWQ="}, "value": "{\"a\": 1}"}' | ottla produce longs --create --input json"#;
     user.types(long).await;
     assert!(user.types("ottla sql 'SELECT * FROM longs' | cat").await.contains(&0x0104_4164.to_string()));
@@ -280,7 +279,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
     // As a value it stays bytes too, and the tool says how to decode it.
     user.types(r#"echo '{"value": {"base64": "AAAAAAEEQWQ="}}' | ottla produce users --input json"#).await;
     assert!(user.types("ottla consume users 2>&1").await.contains("seems to have a schema"));
-    // This long with the start of a window is also the name "Ada Lovela".
+    // These bytes are both a windowed long key and the schema-encoded name "Ada Lovela".
     user.types(r#"echo '{"key": {"base64": "AAAAAAEUQWRhIExvdmVsYQ=="}, "value": "1"}' | ottla produce windows --create --input json"#)
         .await;
     assert!(user.types("ottla sql 'SELECT * FROM windows' 2>&1").await.contains("give the URL of the registry"));

@@ -1,4 +1,4 @@
-//! The committed completions and man pages are what the definitions of the arguments make.
+//! Checks that the committed shell completions and man pages are up to date.
 
 use std::fs;
 use std::path::{Path, PathBuf};

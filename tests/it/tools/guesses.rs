@@ -1,4 +1,4 @@
-//! What deletes or moves never guesses: times, names and files, in every tool that takes them.
+//! Tests that destructive commands reject ambiguous times, names and files.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use test_support::broker::Broker;
 
 use super::{at, done, produce, refused};
 
-/// Every call that deletes or moves by a time, which follows it.
+/// The commands that delete records or move offsets by time. The time is appended.
 const BY_TIME: [&str; 5] = [
     "kafka-delete-records --topic t --yes|--before-time",
     "kafka-consumer-groups --group g --topic t --reset-offsets --execute|--to-datetime",
@@ -134,7 +134,7 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
     assert_eq!(done(with(export, "Offset;Note;Partition;Topic\n2;;0;t\n")).await, "t,0,2\n\n");
     assert_eq!(done(with(export, "t,0,2\nt,0,2\n")).await, "t,0,2\n\n");
     assert_eq!(done(with(export, "g,t,0,2\ng2,t,1,0\n")).await, "t,0,2\n\n");
-    // A similar name is a slip only if there is no such group.
+    // A similar name counts as a typo only if no such group exists.
     refused(with(export, "g,t,0,2\ngb,t,1,0\n"), "did you mean 'g'?").await;
     done(at(&broker, "kafka-consumer-groups --group gb --topic t:1 --reset-offsets --to-earliest --execute")).await;
     assert_eq!(done(with(export, "g,t,0,2\ngb,t,1,0\n")).await, "t,0,2\n\n");

@@ -74,7 +74,7 @@ async fn certificates_are_read_and_missing_rights_are_named() {
     let hidden = "partitions       unknown  not checked, because this user lacks Describe on some topics";
     let refused = "quorum           unknown  not checked, because this user lacks Describe on the cluster";
     assert_has(&health(&format!("{bob} --wait")).await, &[hidden, refused, "exit code 3"]);
-    // With this right the disks show the topic, which stays hidden.
+    // With this ACL the log directories reveal the topic, which is still not describable.
     done(call(&format!("kafka-acls --add --allow-principal User:bob --operation Describe --cluster {admin}"))).await;
     assert_has(&health(&bob).await, &[hidden, "quorum           ok", "exit code 3"]);
 }

@@ -72,7 +72,7 @@ async fn tables_have_totals() {
     assert_eq!((lines[1][0], lines[1][2]), ("1", "3"), "{table}");
     assert_eq!(lines[2][..2], ["TOTAL", "3"], "{table}");
     assert_eq!(lines[4], ["TOPIC", "REPLICAS", "SIZE"], "{table}");
-    // The largest first, and as large as all together.
+    // The largest topic is listed first, and its size equals the total.
     assert_eq!((&lines[5][..2], &lines[5][2..]), (&["large", "1"][..], &lines[2][2..]), "{table}");
     assert_eq!(lines[6], ["small", "2", "0", "B"], "{table}");
 }

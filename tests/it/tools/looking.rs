@@ -1,4 +1,4 @@
-//! Looking at records never takes from a group what was not printed.
+//! Tests that inspecting records never consumes a group's records without printing them.
 
 use std::process::Stdio;
 

@@ -98,7 +98,7 @@ async fn session(broker: &Broker, lines: &[&str]) -> String {
     ids.replace_all(&transcripts, "${1}ID").into_owned()
 }
 
-/// A call with the broker's address. Its words have `|` between them, so that they may contain blanks.
+/// Returns a call against the broker. Arguments are separated by `|`, so they may have spaces.
 fn at(broker: &Broker, words: &str) -> Call {
     let mut words = words.split('|');
     let call = call(&format!("{} --bootstrap-server {}", words.next().expect("a command"), broker.address));
@@ -119,7 +119,6 @@ async fn refused(mut call: Call, words: &str) {
     assert!(output.status.code() == Some(1) && said.contains(words) && said.len() < 1000, "{}: not '{words}': {said:.1000}", call.line);
 }
 
-/// Writes these lines to a topic.
 async fn produce(broker: &Broker, topic: &str, lines: &str) {
     let producer = call(&format!("kafka-console-producer --bootstrap-server {} --topic {topic}", broker.address));
     let output = producer.input(lines.as_bytes()).output().await;

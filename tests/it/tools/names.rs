@@ -1,4 +1,4 @@
-//! A name is data: no terminal obeys it, no shell expands it, and no spreadsheet computes it.
+//! Tests that names cannot inject terminal escapes, shell syntax or spreadsheet formulas.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,7 +12,7 @@ use test_support::records::batch;
 use super::terminal::on_terminal;
 use crate::client::share_consumer::begin_at_the_start;
 
-/// Sets the title, clears the screen, hides text, colours it by C1, turns it round, and forges lines.
+/// Sets the title, clears the screen, hides, colours (C1) and reverses text, and forges lines.
 const HOSTILE: &str = "h\x1b]0;title\x07\x1b[2J\x1b[8m\u{9b}31m\u{202e}\rover\nforged";
 const OBEYED: [&str; 7] = ["\x1b]", "\x07", "\x1b[2J", "\x1b[8m", "\u{9b}", "\u{202e}", "\rover"];
 
@@ -52,7 +52,7 @@ const NAMES: &[&str] = &[
     "kafka-consumer-groups BROKER --delete --group NAME --yes",
 ];
 
-/// Calls that show it in a record or in Kafka's own layout, where a line break stays one.
+/// Commands that print the name in a record or in Kafka's layout, where line breaks are kept.
 const RECORDS: &[&str] = &[
     "kafka-console-consumer BROKER --topic t --from-beginning --exit-at-end",
     "kafka-console-consumer BROKER --topic t --from-beginning --exit-at-end --output json",
@@ -114,11 +114,11 @@ async fn the_errors_of_every_tool_are_one_harmless_line() {
     }
 }
 
-/// A tool that opened a standard stream itself would get past the session's guard.
+/// A tool that opened a standard stream itself would bypass the session's escaping.
 #[test]
 fn tools_write_only_to_the_streams_of_their_session() {
     const CHECKED: [&str; 8] = [
-        // The stuck work holds the session, and the notice has no text of a user.
+        // Exempt: the stuck task holds the session, and the message has no user input.
         "cli/src/signals.rs",
         "connect/waiting.rs",
         "session.rs",

@@ -1,5 +1,4 @@
-//! `kafka-producer-perf-test`, `kafka-consumer-perf-test` and `kafka-e2e-latency` against a broker; numbers that differ from run to run are
-//! masked.
+//! Tests of the producer and consumer perf tests and of `kafka-e2e-latency`.
 
 use ottla::protocol::batch::Batches;
 use ottla::protocol::records::Records;
@@ -9,7 +8,7 @@ use test_support::call::call;
 
 use super::session;
 
-/// Rates, latencies and moments as N, with what stands around them.
+/// Replaces rates, latencies and timestamps with N.
 fn masked(text: &str) -> String {
     let rules = [
         (r"[0-9.]+ (records/sec|MB/sec|ms)", "N $1"),

@@ -8,7 +8,7 @@ use test_support::call::{Call, call};
 
 use super::{done, refused};
 
-/// A call in which the user's folder for configurations is `home`; its transcript, without the program's address and folder.
+/// Runs a command with `home` as its config folder. The transcript omits address and folder.
 async fn run(home: &Path, broker: &Broker, line: &str) -> String {
     let address = broker.address.to_string();
     let line = line.replace("BROKER", &address);
@@ -31,7 +31,7 @@ async fn a_cluster_has_a_name() {
     assert_eq!(run(home, &broker, "ottla profile use dev").await, "! ottla profile: switched to profile 'dev'\n");
     assert_eq!(run(home, &broker, "kafka-topics --list").await, "t\n");
     assert_eq!(run(home, &broker, "kafka-console-consumer --topic t --exit-at-end --quiet").await, "");
-    // Flags win.
+    // Flags override the profile.
     assert!(run(home, &broker, "kafka-topics --list --bootstrap-server 127.0.0.1:1 --timeout 300").await.contains("127.0.0.1:1"));
 
     let secret = "ottla profile create other --bootstrap-server h:1 --command-property sasl.jaas.config=x";
@@ -98,7 +98,7 @@ async fn what_a_profile_forbids_no_tool_does() {
         let asked = run(home, &broker, &format!("{line} --profile careful")).await;
         assert!(asked.contains("profile 'careful' requires confirmation; add --yes to proceed\n"), "{line}: {asked}");
     }
-    // An address of its own lifts nothing.
+    // An explicit address does not bypass the profile's restrictions.
     let refused = run(home, &broker, "kafka-topics --create --topic u --profile prod --bootstrap-server BROKER").await;
     assert!(refused.contains("is read-only"), "{refused}");
     for line in ["--list", "--describe --topic t", "--create --topic u --dry-run"] {
@@ -146,12 +146,12 @@ async fn the_command_line_wins_and_a_login_stays_at_its_address() {
     std::fs::write(&file, format!("bootstrap.servers={at_test}\n")).expect("a file");
     let (by_flag, by_file) = (format!("--bootstrap-server {at_test}"), format!("--command-config {}", file.display()));
     for address in [&by_flag, &by_file] {
-        // A line that names both gets the login, which this broker does not offer.
+        // With both a profile and an address, the profile's credentials are used, and fail here.
         let said = at_home(home, &format!("kafka-cluster cluster-id --profile secured {address}")).transcript().await;
         assert!(said.contains("this port takes no login"), "{said}");
     }
     for address in [by_flag, by_file] {
-        // This broker knows no logins, so the call works only without one.
+        // This broker has no SASL, so the call succeeds only without credentials.
         assert_eq!(
             done(at_home(home, &format!("kafka-topics --list --exclude-internal {address}")).variable("KAFKA_PROFILE", "secured")).await,
             "of-test\n"

@@ -27,7 +27,7 @@ fn record(value: &str) -> ToPrint<'_> {
     }
 }
 
-/// Returns the outputs with blanks between them, followed by what the user is told of failures.
+/// Returns the filter's outputs, separated by spaces, followed by its error messages.
 fn outputs(filter: &str, record: &ToPrint<'_>) -> Result<String, Excess> {
     let mut query = Query::selection(filter).unwrap_or_else(|error| panic!("{filter}: {error}"));
     let texts = query.select(record, false)?.into_iter().map(|text| String::from_utf8(text).expect("JSON is text"));

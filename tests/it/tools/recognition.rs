@@ -1,4 +1,4 @@
-//! The words by which scripts know Kafka's programs: exceptions, lines of the log, classes in `ps`.
+//! Tests of the strings that scripts match on: exception names, log lines and classes in `ps`.
 
 use std::io::Write;
 

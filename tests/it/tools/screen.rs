@@ -1,5 +1,4 @@
-//! Runs a program on a pseudo-terminal that it controls, types keys, and reads the screen as a user
-//! sees it.
+//! Runs a program on a pseudo-terminal, types keys, and reads the rendered screen.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -100,11 +99,10 @@ impl Screen {
         kill_process(pid.expect("it runs"), signal).expect("signalled");
     }
 
-    /// Waits until the screen meets a condition.
     pub(crate) async fn until(&self, what: &str, is_met: impl Fn(&vt100::Screen) -> bool) -> &Screen {
         let mut was_met = false;
         let is_decided = |shown: &Shown| {
-            // Ratatui ends each frame with this code, and half a frame says nothing.
+            // Ratatui ends each frame with this code. Ignore partial frames.
             let is_whole = !shown.parser.screen().alternate_screen() || shown.bytes.ends_with(END_OF_FRAME);
             was_met = is_whole && is_met(shown.parser.screen());
             was_met || shown.is_closed

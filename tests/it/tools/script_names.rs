@@ -45,7 +45,7 @@ async fn scripts_run_with_sh_through_symlinks_and_from_any_path() {
         refused(in_dir(&dir, &format!("{line} --output")).argument("a *"), "kafka-topics: --output takes plain, table or json, not 'a *'")
             .await;
     }
-    // It recognizes the scripts of a package as its own.
+    // `ottla links` recognizes packaged scripts as its own.
     done(in_dir(&dir, "./ottla links .")).await;
 }
 

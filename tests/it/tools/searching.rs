@@ -1,5 +1,4 @@
-//! The console consumer finds records by their fields, their key and their place, and shows them to
-//! people.
+//! Tests of the console consumer's search by field, key and offset, and of its terminal output.
 
 use bytes::Bytes;
 use ottla::client::producer::partition_for_key;

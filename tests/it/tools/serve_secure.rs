@@ -173,7 +173,7 @@ async fn data_that_was_secured_opens_only_on_request() {
             std::fs::write(&file, "").expect("written");
             refuses(open(&["--config", &file])).await;
         }
-        // Former releases left no mark.
+        // Earlier releases wrote no marker file.
         let marks: Vec<_> = super::check::contents(dir.path()).into_keys().filter(|file| file.ends_with("served-with-secure")).collect();
         assert_eq!(marks.len(), if nodes { 2 } else { 1 });
         let hidden: Vec<_> =

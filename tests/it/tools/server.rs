@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use test_support::call::call;
 
-/// Nobody else's broker may be stopped here.
+/// Returns a unique node id, so that the test stops no other broker.
 fn node_id() -> u32 {
     1_000_000 + std::process::id()
 }
@@ -32,7 +32,7 @@ async fn a_broker_is_left_running_and_stopped_by_its_id() {
     assert!(stop("--process-role=none").await.ends_with(none));
     let line = format!("--node-id={id}");
     assert_eq!(stop(&line).await, format!("$ kafka-server-stop {line}\n"));
-    // It ends in its own time.
+    // The broker shuts down asynchronously.
     while !stop(&line).await.ends_with(none) {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

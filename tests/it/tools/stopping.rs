@@ -1,4 +1,4 @@
-//! However a tool ends, the cluster has heard of exactly the records that the tool has reported.
+//! Tests that a stopped tool has committed or produced exactly the records that it reported.
 
 use std::process::Stdio;
 
@@ -69,7 +69,7 @@ async fn a_signal_lets_a_producer_commit_its_transaction() {
 #[tokio::test]
 async fn records_that_were_not_printed_are_not_committed() {
     let broker = filled(0).await;
-    // No pipe holds the event of such a record.
+    // The event for such a record is larger than a pipe's buffer.
     produce(&broker, "t", &format!("{}\n", "\u{1}".repeat(300_000)).repeat(2)).await;
     for (group, flags) in [("sync", ""), ("auto", "|--enable-autocommit")] {
         let mut command = at(&broker, &format!("kafka-verifiable-consumer|--topic|t|--verbose|--group-id|{group}{flags}")).command;

@@ -1,4 +1,4 @@
-//! `kafka-storage` against what Apache Kafka's own prints and leaves, recorded by `tests/interop/record_storage`.
+//! Compares `kafka-storage` with Kafka's results, recorded by `tests/interop/record_storage`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ async fn whole_outputs_and_refusals_are_apaches() {
         let mut printed = String::from_utf8(output.stdout).expect("UTF-8");
         let said = String::from_utf8(output.stderr).expect("UTF-8");
         if let Some(first) = said.lines().next() {
-            // Usage, and what the system says of a file, are told in words of our own.
+            // Our usage and file errors are worded differently from Kafka's.
             let own_words = ["usage", "none.properties"].into_iter().find(|theirs| expected.contains(&format!("! {theirs}\n")));
             printed.push_str(&format!("! {}\n", own_words.unwrap_or(first)));
         }

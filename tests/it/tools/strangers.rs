@@ -51,7 +51,7 @@ async fn the_timeout_of_a_call_limits_its_first_connection() {
     let said = listing(&format!("{address} --timeout 300")).await;
     let (before, after) = said.split_once(" no answer within ").expect("the cause");
     assert_eq!(before, format!("! kafka-topics: could not connect to {address}:"));
-    // What is left of the time when the connection is tried.
+    // The error has the time that remained at the connection attempt.
     let (ms, rest) = after.split_once(" ms").expect("a time");
     assert!(ms.parse::<u64>().expect("a number") <= 300, "{said}");
     assert_eq!(rest, "; check the address and the firewall\nexit code 1\n");

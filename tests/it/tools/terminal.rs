@@ -19,8 +19,7 @@ pub(super) fn pseudo_terminal(columns: u16, rows: u16) -> (File, File) {
     (File::from(terminal), inside)
 }
 
-/// Runs a program on a terminal of this width and types the keys. Returns what the terminal got,
-/// with `\n` for the terminal's own line ends.
+/// Runs a program on a pseudo-terminal and types `keys`. Returns the output with LF line ends.
 pub(super) async fn on_terminal(mut command: Command, columns: u16, keys: &str) -> String {
     let (mut terminal, inside) = pseudo_terminal(columns, 50);
     let stream = || Stdio::from(inside.try_clone().expect("another descriptor"));

@@ -138,7 +138,7 @@ async fn the_shells_are_told_the_names_of_the_cluster_and_remember_them() {
     let line = format!("kafka-topics --bootstrap-server={} --describe --topic ", broker.address);
     assert_eq!(names(line.clone()).await, "one\ntwo\n");
     drop(broker);
-    // The cluster is away now; what it said a moment ago is still of use.
+    // The cluster is down now, so the names come from the cache.
     assert_eq!(names(line).await, "one\ntwo\n");
     assert_eq!(names("kafka-topics --bootstrap-server 127.0.0.1:1 --topic ".to_owned()).await, "");
     assert_eq!(names("kafka-topics --topic ".to_owned()).await, "exit code 1\n");

@@ -52,7 +52,7 @@ const CALLS: [&str; 33] = [
     "verifiable-share-consumer --topic t --group-id s",
 ];
 
-/// Returns the names of Kafka's own tools, without `kafka-`. Confluent's are the same two console tools.
+/// Returns Kafka's tool names without `kafka-`. Confluent's are just the two console tools.
 pub(super) async fn tools() -> Vec<String> {
     let dir = tempfile::tempdir().expect("a directory");
     let links = call("ottla links .").within(dir.path()).output().await.stdout;

@@ -36,7 +36,7 @@ fn row(acl: &AclBinding) -> Value {
     FIELDS.into_iter().zip(cells(acl)).collect()
 }
 
-/// Reads one exact ACL. Words such as ANY are refused, because a deletion would take them as wildcards.
+/// Parses one exact ACL. Rejects ANY and the like, which a deletion would treat as wildcards.
 fn binding(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding> {
     let resource_type = ResourceType::parse(acl.text("resourceType")?).filter(|it| !it.operations().is_empty());
     let resource_type = resource_type.ok_or_else(|| wrong("resourceType", "a type such as TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID"))?;
@@ -102,7 +102,7 @@ fn described(acls: &[AclBinding]) -> String {
     format!("{permission} {principal} {operation} on {resource_type} {pattern} {name}{}", if acls.len() > 1 { ", and others" } else { "" })
 }
 
-/// Returns why an ACL that brokers accept will not match what its author most likely means.
+/// Returns a warning if a valid ACL probably does not match what its author intended.
 fn slip(AclBinding { pattern, entry }: &AclBinding, has_networks: bool) -> Option<String> {
     let address = entry.host.parse().ok().map(host_text);
     let (kind, user) = entry.principal.split_once(':').unwrap_or_default();
@@ -115,9 +115,9 @@ fn slip(AclBinding { pattern, entry }: &AclBinding, has_networks: bool) -> Optio
         let wanted = address.unwrap_or_else(|| "one IP address".to_owned());
         Some(format!("Brokers compare the host '{}' as text with a client's address, so write {wanted}", entry.host))
     } else if pattern.pattern_type == PatternType::Prefixed && pattern.name.ends_with('*') {
-        Some(format!("In the beginning '{}', the * is no wildcard", pattern.name))
+        Some(format!("In the prefix '{}', the * is not a wildcard", pattern.name))
     } else if let Some(name) = names.iter().find(|name| name.len() > 1 && name.contains('*')) {
-        Some(format!("In '{name}', the * is no wildcard: it is one only as a whole name"))
+        Some(format!("In '{name}', the * is not a wildcard: it is one only as a whole name"))
     } else {
         names.iter().find(|name| name.trim().len() != name.len()).map(|name| format!("The blank in '{name}' is part of the name"))
     }
@@ -206,7 +206,7 @@ pub(crate) async fn users(call: &Call) -> Result<Value> {
     Ok(json!({"rows": rows.collect::<Value>()}))
 }
 
-/// Returns the user, the mechanism, the iterations of that credential if it exists, and the command.
+/// Returns the user, the mechanism, the existing credential's iterations and the CLI command.
 async fn credential(call: &Call) -> Result<(&str, Mechanism, Option<i32>, String)> {
     let mechanism = Mechanism::from_name(call.text("mechanism")?).ok_or_else(|| wrong("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
     let (user, users) = (call.name("user")?, credentials(call).await?);

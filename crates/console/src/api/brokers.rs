@@ -47,7 +47,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
         voters = answers.1.map_err(|error| note(error, "the quorum")).ok();
         features = answers.2.map_err(|error| note(error, "features")).ok();
         moves = answers.3.map_err(|error| note(error, "moves")).ok();
-        // Both need the same right, so one gap is enough.
+        // Both requests need the same permission, so report only one failure.
         balancer = moves.as_ref().and_then(|_| answers.4.map_err(|error| note(error, "the balancer")).ok());
     }
     // For each broker: the partitions that it leads, has, and leads without being preferred.
@@ -107,7 +107,7 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
         for it in topic.partitions.iter().filter(|it| chosen.is_none_or(|chosen| chosen == it.partition)) {
             let Some(outlook) = election_outlook(election, &it.clone().into()) else { continue };
             let partition = TopicPartition::new(&topic.name, it.partition);
-            // A partition that has lost its leader since the preview would lose records unseen.
+            // Skip partitions that were not previewed: they could lose records unnoticed.
             if call.pinned(&partition, 0)?.is_none() {
                 has_others = true;
                 continue;

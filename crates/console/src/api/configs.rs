@@ -15,11 +15,11 @@ use crate::fields::{Fields, wrong};
 use crate::plan::{Plan, counted};
 use crate::problem::{Cause, Problem, Result, only};
 
-/// The words in the names of a broker's configs that make it load a file or a class, or call a host.
+/// Substrings of broker config names that can load a file or class, or contact a host.
 const REACHING_WORDS: [&str; 11] =
     ["class", "classes", "dirs", "jaas", "listener", "listeners", "location", "providers", "reporters", "sasl", "ssl"];
 
-/// Returns the resource, its noun, and the source of its own configs.
+/// Returns the config resource, its display name and the source of its overrides.
 fn resource(call: &Call) -> Result<(ConfigResource, &'static str, ConfigSource)> {
     let (noun, name) = (call.word("resource", &["topic", "broker", "group"])?, call.text("name")?);
     let (type_, source) = match (noun, name) {
@@ -41,7 +41,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
     let (resource, _, own) = resource(call)?;
     let row = |entry: &ConfigEntry| {
         let shown = |value: Option<&String>| value.filter(|_| !entry.is_sensitive).cloned();
-        // This is what holds when the resource's own value is removed.
+        // The value that applies if the override is removed.
         let default = entry.synonyms.iter().find(|synonym| synonym.source != own).map(|synonym| synonym.value.as_ref());
         json!({
             "name": entry.name, "value": shown(entry.value.as_ref()), "default": shown(default.unwrap_or(entry.value.as_ref().filter(|_| entry.source != own))),
@@ -66,7 +66,7 @@ pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
     if changes.is_empty() {
         return Err(wrong("changes", "at least one config"));
     }
-    // A config provider reads the file that a reference in a value names.
+    // A config provider reference in a value can read a file.
     let reaches_out = |(name, value): &(&String, &Option<String>)| {
         name.split('.').any(|word| REACHING_WORDS.contains(&word)) || value.as_ref().is_some_and(|value| value.contains("${"))
     };

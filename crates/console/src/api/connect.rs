@@ -1,4 +1,4 @@
-//! The connectors of Kafka Connect, and their dead letters.
+//! Kafka Connect connectors and their dead-letter queues.
 //!
 //! Apache's workers show passwords, so the console hides them itself. It sends back the stored config
 //! with only the user's changes, so a secret that was hidden is never saved in its hidden form.
@@ -29,7 +29,7 @@ use crate::rest::Rest;
 use crate::snapshot::{Group, Snapshot};
 use crate::work::now_ms;
 
-/// The states are worth showing without the lag, above all while the brokers are away.
+/// Connector states are shown without lag after this time, such as when the brokers are down.
 const LAG_PATIENCE: Duration = Duration::from_secs(1);
 const DEAD_LETTER_TIME: Duration = Duration::from_secs(60);
 const CLASS: &str = "connector.class";
@@ -66,13 +66,13 @@ fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Gr
     snapshot.filter(|_| info["type"] == "sink")?.group(&group_of(info))
 }
 
-/// Only ottla's workers tell of an error that a connector or task has survived.
+/// Returns the last non-fatal error of a connector or task. Only ottla's workers report it.
 fn last_error(part: &Value) -> Option<Value> {
     let error = &part["last_error"];
     Some(json!({"message": without_logins(error["message"].as_str()?), "timeMs": error["timestamp"].as_i64()?}))
 }
 
-/// Returns the numbers of a task in an answer to `GET /progress`, which only ottla's workers have.
+/// Extracts a task's counters from `GET /progress`, which only ottla's workers have.
 fn task_progress(numbers: &Value) -> Value {
     let age = numbers["last_record_timestamp"].as_i64().map(|time| now_ms().saturating_sub(time).max(0));
     json!({
@@ -153,7 +153,7 @@ impl Secrets {
         Secrets(items_in(&keys).iter().filter(|key| key["type"] == "PASSWORD").map(|key| text_in(&key["name"]).to_owned()).collect())
     }
 
-    /// Returns a value as it may be shown, or `None` if it is a secret as a whole.
+    /// Returns the redacted value, or `None` if all of it is secret.
     fn shown(&self, name: &str, value: &str) -> Option<String> {
         let is_secret =
             (self.0.contains(name) || is_named_as_secret(name)) && !value.trim().is_empty() && !has_only_references(name, value);
@@ -335,7 +335,7 @@ pub(crate) async fn control(call: &Call) -> Result<Plan<'_>> {
         .confirmed_by(deletes.then_some(name)))
 }
 
-/// The visitor's own clients read the dead letters, so the ACLs of their topic hold.
+/// Uses the user's own clients, so that the dead-letter topic's ACLs apply.
 async fn queue(call: &Call, rest: &Rest) -> Result<Queue> {
     let (info, admin) = (rest.get(&path_of(call, "")?).await?, call.admin().await?);
     dead_letter_topic(&info)?;
@@ -380,7 +380,7 @@ pub(crate) async fn replay(call: &Call) -> Result<Plan<'_>> {
         return Err(Cause::Failed.because(unsendable.clone()));
     }
     if counts.is_empty() {
-        return Err(Cause::NotFound.because(format!("no dead letters of '{name}' wait")).advise("all were sent back"));
+        return Err(Cause::NotFound.because(format!("'{name}' has no pending dead letters")).advise("all were sent back"));
     }
     for (topic, _) in &counts {
         kept::guard(call, topic, Touch::Write).await?;

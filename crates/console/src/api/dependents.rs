@@ -1,6 +1,6 @@
 //! Finds the groups, connectors, streams and queries that depend on a topic, for a preview.
 //!
-//! Invariant: what cannot be asked gets a warning of its own, so silence means that there are none.
+//! Invariant: a failed check produces its own warning, so no warning means no dependents.
 
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ async fn or_warning(what: &str, topic: &str, asking: impl Future<Output = Result
     }
 }
 
-/// Returns a warning for each kind of dependent. Only a preview has any.
+/// Returns a warning for each kind of dependent. Empty unless the call is a preview.
 pub(super) async fn of(call: &Call, topic: &str) -> Result<Vec<String>> {
     if !call.flag("preview")? {
         return Ok(Vec::new());

@@ -18,7 +18,7 @@ use crate::plan::{Plan, counted, flag, joined};
 use crate::problem::{Cause, Problem, Result, all, only};
 use crate::snapshot::Group;
 
-/// The limits for the next records of one group that the snapshot has left unknown.
+/// The limits for fetching a group's next unread records, if the snapshot lacks them.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);
 const LOOKUP_BYTES: usize = 16 << 20;
 
@@ -79,7 +79,7 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
     Ok(view.dated(answer))
 }
 
-/// Returns the type of a group that has no members now.
+/// Returns the group's type. Fails if the group has members.
 async fn inactive(call: &Call, name: &str) -> Result<GroupType> {
     let listed = call.admin().await?.list_groups(&ListGroupsFilter::default()).await?;
     let missing = || listed.errors.first().map_or_else(|| unknown(name), |(_, error)| error.clone().into());
@@ -92,7 +92,7 @@ async fn inactive(call: &Call, name: &str) -> Result<GroupType> {
     Ok(group.type_.unwrap_or(GroupType::Classic))
 }
 
-/// Returns the command for a change of a group. Only consumer groups have a short one, with `verb`.
+/// Returns the CLI command for a group change. Only consumer groups have the short `verb` form.
 fn command(call: &Call, kind: GroupType, name: &str, [verb, action]: [&str; 2], flags: &str) -> String {
     let tool = match kind {
         GroupType::Share => "kafka-share-groups",
@@ -138,7 +138,7 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
         }
         new.insert(partition, pinned);
     }
-    // Retention may have passed the offset that the preview has shown, and no group may wait there.
+    // Retention may have deleted the previewed offset, which would then be out of range.
     for (partition, listed) in admin.list_offsets(&held, IsolationLevel::ReadUncommitted).await {
         let start = listed?.offset;
         new.entry(partition).and_modify(|offset| *offset = start.max(*offset));
@@ -154,7 +154,8 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
         warnings.into_iter().filter(|(count, _)| *count > 0).map(|(count, fate)| format!("At most {} {fate}", counted(count, "record")));
     let forgets = (kind == GroupType::Share).then_some("All records from the new offsets on are delivered again, also acknowledged ones");
     let keeps_state = (kind == GroupType::Streams && repeated > 0).then_some(
-        "The application keeps its state, so its counts and sums get these records twice; kafka-streams-application-reset starts it anew",
+        "The application keeps its state, so its counts and sums get these records twice; kafka-streams-application-reset resets that \
+         state",
     );
     let now = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
     let rows = new.iter().map(|(it, offset)| vec![it.topic.clone(), it.partition.to_string(), now(it), offset.to_string()]).collect();
@@ -190,7 +191,7 @@ pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
         }
         GroupType::Streams => {
             "The application keeps its state, so by default its counts and sums get all input again if it comes back; \
-             kafka-streams-application-reset starts it anew"
+             kafka-streams-application-reset resets that state"
         }
         _ => "If its members come back, they skip or repeat records, as their auto.offset.reset says",
     };

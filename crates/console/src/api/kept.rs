@@ -1,21 +1,20 @@
-//! Guards the topics of the brokers and the services against changes that go around their pages.
+//! Protects the internal topics of brokers and services from direct changes.
 
 use ottla_tools::internal::keeper::Keeper;
 
 use crate::call::Call;
 use crate::problem::{Cause, Result};
 
-/// What a change does to a topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Touch {
     Write,
-    /// It deletes records or the topic, or changes its configs or partitions.
+    /// Deletes records or the topic, or changes its configs or partitions.
     Alter,
-    /// It makes a stream or a table of it, through which SQL reads and writes.
+    /// Declares a SQL stream or table on the topic, which allows reads and writes.
     Declare,
 }
 
-/// Returns who keeps a topic, or fails if the change would get past a rule of the console.
+/// Returns the service that owns a topic. Fails if the change would bypass a console restriction.
 pub(crate) async fn guard(call: &Call, topic: &str, touch: Touch) -> Result<Option<Keeper>> {
     let keeper = Keeper::of(call.admin().await?, topic).await?;
     let refused =

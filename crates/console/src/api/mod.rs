@@ -1,5 +1,4 @@
-//! The routes, in one file for each page. For all of them, `kept` guards the topics of services and
-//! `dependents` finds who else uses a topic.
+//! The API routes, one file per page, and their shared checks for internal topics and dependents.
 
 pub(crate) mod access;
 pub(crate) mod brokers;

@@ -1,4 +1,4 @@
-//! What is wrong with the cluster, in sentences with links, and the search for any name.
+//! The overview page's health checks, and the global name search.
 
 use std::time::Duration;
 
@@ -18,9 +18,9 @@ use crate::work::now_ms;
 const MAX_LINKS: usize = 10;
 const MAX_HITS: usize = 30;
 const TOP: usize = 5;
-/// A service that is slow must not hold up what the snapshot knows.
+/// Keeps a slow service from delaying the results that the snapshot already has.
 const SERVICE_PATIENCE: Duration = Duration::from_secs(1);
-/// Twice the longest pause between a task's tries, by default.
+/// Twice a task's default maximum retry backoff.
 const RECENT_ERROR_MS: i64 = 120_000;
 /// From the best to the worst, as in `ottla health`.
 const STATUSES: [&str; 5] = ["n/a", "ok", "warning", "unknown", "problem"];
@@ -29,7 +29,7 @@ fn link(page: &str, name: &str) -> Value {
     json!({"page": page, "name": name})
 }
 
-/// Returns the pages about the items of a finding of `ottla health`.
+/// Returns console links for the items of an `ottla health` finding.
 fn links(check: &str, items: &[Value]) -> Vec<Value> {
     let mut links = Vec::new();
     for item in items.iter().map(text_in) {
@@ -68,7 +68,7 @@ fn finding(severity: &str, page: &str, names: &[&str], [state, advice]: [&str; 2
     (!names.is_empty()).then(|| json!({"severity": severity, "message": message, "advice": advice, "links": links}))
 }
 
-/// Returns a check whose one problem is about these `names`.
+/// Builds a health check result that reports `names` as its only problem.
 fn check(page: &str, total: usize, names: &[&str], [state, advice]: [&str; 2], not_checked: Vec<String>) -> Value {
     let finding = finding("problem", page, names, [state, advice]);
     let status = if finding.is_some() {
@@ -128,8 +128,7 @@ fn add_warning(check: &mut Value, warning: Option<Value>) {
     }
 }
 
-/// Returns whether a connector that has not failed may still do no work. A task that tries a server
-/// again and again is `RUNNING`, and one whose worker is gone is `UNASSIGNED`.
+/// Returns whether a connector may be stuck without having failed: retrying, or `UNASSIGNED`.
 fn is_in_trouble(status: &Value) -> bool {
     let parts = items_in(&status["tasks"]).iter().chain([&status["connector"]]);
     match state_of(status) {
@@ -155,7 +154,7 @@ async fn connectors_check(call: &Call) -> Value {
     let differing: Vec<&str> = all.clone().filter(|(_, it)| !ledger_of(&it["status"]).is_empty()).map(|(name, _)| name.as_str()).collect();
     let mut check = check("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect());
     let words = ["unassigned, or with an error in the last 2 minutes", "Look at the tasks and their last errors."];
-    let of_ledgers = ["with data that was changed or missed", "The ledger has the cure for each table and column."];
+    let of_ledgers = ["with data that was changed or missed", "The ledger has the fix for each table and column."];
     add_warning(&mut check, finding("warning", "connector", &troubled, words));
     add_warning(&mut check, finding("warning", "connector", &differing, of_ledgers));
     check
@@ -174,7 +173,7 @@ pub(crate) async fn overview(call: &Call) -> Result<Value> {
     let mut checks = match health.as_deref() {
         Some(Ok(report)) => items_in(&report["checks"]).iter().map(of_health).collect(),
         Some(Err(problem)) => unchecked(&problem.message),
-        None => unchecked("The brokers are being asked."),
+        None => unchecked("Waiting for the brokers."),
     };
     checks.extend([groups_check(snapshot)].into_iter().chain(connectors));
     let status = STATUSES.into_iter().rfind(|status| checks.iter().any(|check| check["status"] == *status));

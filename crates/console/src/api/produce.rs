@@ -1,4 +1,4 @@
-//! Writes records: a new one, one that was read, or those of a file.
+//! Produces records: a new one, a copy of an existing one, or an imported file.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -25,7 +25,7 @@ use crate::records::secrets;
 use crate::records::typed::{self, Typed, part_of, replace};
 
 const MAX_IMPORTED: usize = 100_000;
-/// A longer record is not quoted in the command.
+/// The maximum record size to include in the equivalent CLI command.
 const MAX_QUOTED_BYTES: usize = 4096;
 const JSON_INPUT: &str = " --input json";
 
@@ -36,7 +36,7 @@ pub(crate) async fn subjects(call: &Call) -> Result<Value> {
     Ok(json!({"key": key?, "value": value?}))
 }
 
-/// Returns the bytes of the field `key` or `value`. `original` is the record of which it is an edit.
+/// Encodes the request's `key` or `value`. `original` is the record that is being edited.
 async fn part(call: &Call, typed: &Typed<'_>, original: Option<&RecordRead>) -> Result<Option<Bytes>> {
     let (field, input) = (typed.part.name(), call.value(typed.part.name()));
     if input.is_null() {
@@ -49,7 +49,7 @@ async fn part(call: &Call, typed: &Typed<'_>, original: Option<&RecordRead>) -> 
             if format == Format::HEX { "pairs of hexadecimal digits".to_owned() } else { format!("of the format {}", format.name()) };
         return Ok(Some(format.bytes_of(text).ok_or_else(|| wrong(field, &expected))?.into()));
     }
-    // An edit keeps the version of its original, unless only the latest one takes it.
+    // An edited record keeps its schema version, unless it fits only the latest one.
     if let Some((original, bytes)) = original.and_then(|it| Some((it, part_of(it, typed.part)?)))
         && let Some(writer) = typed.writer_like(&original.headers, bytes).await?
     {
@@ -80,7 +80,7 @@ fn producer_command(call: &Call, topic: &str, flags: &str) -> String {
     call.short("produce", &[topic], flags)
 }
 
-/// Returns the value and the flags that stand for a record, if each of its parts is one line of text.
+/// Returns the CLI value and flags for a record, if each of its parts is one line of text.
 fn as_line(record: &RecordRead) -> Option<(&str, String)> {
     fn text(bytes: &[u8]) -> Option<&str> {
         str::from_utf8(bytes).ok().filter(|text| !text.is_empty() && !text.contains(char::is_control))
@@ -123,12 +123,11 @@ fn command(call: &Call, topic: &str, records: &[RecordRead]) -> String {
     }
 }
 
-/// Where records come from.
 enum Origin {
     Typed,
-    /// With the partition of the original, if the copy has its topic and key.
+    /// A copy, with the original's partition if topic and key are unchanged.
     Copy(Option<i32>),
-    /// With the command that imports it.
+    /// An imported file, with the equivalent CLI command.
     File(String),
 }
 
@@ -146,7 +145,7 @@ async fn plan<'a>(
         Origin::Copy(home) => (home, None),
         Origin::File(command) => (None, Some(command)),
     };
-    // A config topic that is empty, or that the visitor may not read, shows only in what is written to it.
+    // An empty or unreadable Connect config topic can be detected only from the new records.
     let may_configure = |it: &RecordRead| Some(connect_records::may_configure(it.key.as_deref()?, it.value.as_deref()?));
     if records.iter().any(|record| may_configure(record) == Some(true)) {
         call.clients().require_connectors_allowed()?;
@@ -163,7 +162,7 @@ async fn plan<'a>(
         _ if records.len() == 1 => Some("In a compacted topic, a record without a value deletes its key".to_owned()),
         count => Some(format!("In a compacted topic, a record without a value deletes its key. The file has {count}")),
     });
-    let outdated = || Cause::NotFound.because("the partitions of the preview do not fit any more").advise("look at a new preview");
+    let outdated = || Cause::NotFound.because("the previewed partitions are no longer valid").advise("look at a new preview");
     let mut placement = match call.value("pinned").maybe_text("partitions")? {
         Some(pinned) => Placement::parse(pinned, records.len(), &metadata).ok_or_else(outdated)?,
         None => Placement::find(call, &metadata, &records, home).await,
@@ -220,8 +219,7 @@ pub(crate) async fn one(call: &Call) -> Result<Plan<'_>> {
     plan(call, topic, &parts, vec![record], "One record", Origin::Typed).await
 }
 
-/// Returns a key or value in the latest schema of another topic, if it does not follow that yet and
-/// its JSON fits.
+/// Re-encodes a key or value with the target topic's latest schema, if needed and possible.
 async fn converted(typed: &Typed<'_>, record: &RecordRead) -> Result<Option<Bytes>> {
     let Some(bytes) = part_of(record, typed.part).filter(|_| typed.has_schema()) else { return Ok(None) };
     if typed.misfits(std::slice::from_ref(record)).await? == 0 {
@@ -231,8 +229,7 @@ async fn converted(typed: &Typed<'_>, record: &RecordRead) -> Result<Option<Byte
     Ok(writer.encode(json.as_deref().unwrap_or(bytes)).ok())
 }
 
-/// A part that the request lacks stays as it is. The copy gets the current time, because retention
-/// would take it for as old as its original.
+/// Copies a record with any edits. It gets a new timestamp, or retention would treat it as old.
 pub(crate) async fn resend(call: &Call) -> Result<Plan<'_>> {
     let (from, partition, offset) = (call.name("topic")?, call.int("partition")?, call.offset("offset")?);
     let (read, fate) = fetch::exactly(call.admin().await?, &*call.topic(from).await?, partition, offset).await?;
@@ -261,7 +258,7 @@ pub(crate) async fn resend(call: &Call) -> Result<Plan<'_>> {
         }
     }
     let copy = if record == original { "A copy" } else { "A changed copy" };
-    // A key may have moved on to another partition since.
+    // The key may belong to another partition by now.
     let home = (to == from && record.key == original.key).then_some(partition);
     record.partition = home.filter(|_| record.key.is_none());
     let others = [
@@ -303,7 +300,7 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
             let original = (is_preview && rounded.is_none()).then(|| record.clone());
             replace(record, *part, bytes);
             if let Some(mut original) = original {
-                // The file's JSON names no schema, whatever its headers say.
+                // JSON from the file is not schema-encoded, whatever its headers say.
                 original.headers.clear();
                 rounded = comparison.losses(&original, record).await?;
             }
@@ -334,7 +331,7 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
         .warn(has_times.then_some("The records keep their timestamps, by which retention deletes them")))
 }
 
-/// The tools' advice for a decoded file names their flags.
+/// Converts an import error, replacing hints that mention CLI flags.
 fn import_problem(failure: Failure) -> Problem {
     match failure.message.split_once("it was decoded;") {
         Some((place, _)) => Cause::Invalid

@@ -19,16 +19,15 @@ use crate::records::fetch::{self, Bounds, Fate, Wanted};
 use crate::records::judge::{Export, Judge};
 use crate::records::scan::{Row, Scan};
 
-/// The time between two events.
 const TICK: Duration = Duration::from_millis(200);
 /// After this time a scan ends with its cursor, and a table or an export fails.
 const MAX_TIME: Duration = Duration::from_secs(120);
-/// The most records that the live view sends in a second, and in one event.
+/// The maximum number of records that the live view sends per second and per event.
 const LIVE_ROWS: f64 = 100.0;
 const MAX_EXPORTED: usize = 100_000;
-/// An import takes as much.
+/// The same as the import limit.
 const MAX_EXPORTED_BYTES: usize = 16_000_000;
-/// For the keys of a table, each with [`KEY_OVERHEAD`].
+/// The memory limit for the keys of the table view, each counted with [`KEY_OVERHEAD`].
 const MAX_TABLE_BYTES: usize = 48 << 20;
 const KEY_OVERHEAD: usize = 96;
 
@@ -36,7 +35,7 @@ fn to_json(rows: impl IntoIterator<Item = String>) -> Value {
     rows.into_iter().map(|row| serde_json::from_str(&row).unwrap_or(Value::Null)).collect()
 }
 
-/// Returns the scan that a request describes. With `is_committed` it ends before open transactions.
+/// Opens the requested scan. With `is_committed` it stops at the last stable offset.
 async fn open<'a>(call: &'a Call, topic: &'a TopicMetadata, limit: usize, is_committed: bool) -> Result<Scan<'a>> {
     let (admin, from) = (call.admin().await?, call.choice("from", &["newest", "oldest", "offset", "time"])?);
     let (mut bounds, note) = fetch::bounds(admin, topic, call.maybe_int("partition")?).await?;
@@ -96,14 +95,14 @@ pub(crate) async fn scan(call: &Call, events: &Events) -> Result<()> {
     }
 }
 
-/// The rows that the live view may send. A quiet second saves up for a burst.
+/// A token bucket that limits the live view's rows per second.
 struct Allowance {
     rows: f64,
     at: Instant,
 }
 
 impl Allowance {
-    /// Returns what is left after so many rows were sent.
+    /// Deducts `sent` rows and returns how many may still be sent.
     fn after(&mut self, sent: usize) -> usize {
         let earned = std::mem::replace(&mut self.at, Instant::now()).elapsed().as_secs_f64() * LIVE_ROWS;
         self.rows = (self.rows - sent as f64 + earned).clamp(1.0, LIVE_ROWS);
@@ -111,7 +110,7 @@ impl Allowance {
     }
 }
 
-/// Scans what is new, again and again. Without a filter it reads only the newest of too many records.
+/// Tails the topic. Without a filter, it skips to the newest records if there are too many.
 async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Judge) -> Result<()> {
     let (admin, chosen) = (call.admin().await?, call.maybe_int("partition")?);
     // For each partition, the offsets that were covered.
@@ -227,7 +226,7 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
     Ok(judge.detail(&record, fate).await)
 }
 
-/// A file that would silently lack records is refused.
+/// Exports records. Fails instead of returning a silently incomplete file.
 pub(crate) async fn export(call: &Call) -> Result<Download> {
     let (mut judge, limit) = (Judge::read(call)?, call.count("limit", MAX_EXPORTED, MAX_EXPORTED)?);
     if call.maybe_text("from")? == Some("live") {

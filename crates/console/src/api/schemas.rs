@@ -114,7 +114,7 @@ pub(crate) async fn register(call: &Call) -> Result<Plan<'_>> {
     Ok(Plan::new(effect, command(call, &words)?, Box::pin(apply)).warn(warnings))
 }
 
-/// A registry deletes the subject for which an alias stands, and ignores the level of an alias.
+/// Rejects an alias: a registry would delete its target, and ignores its compatibility level.
 async fn refuse_alias(call: &Call, subject: &str) -> Result<()> {
     match call.clients().registry()?.alias(subject).await? {
         Some(real) => Err(Cause::Invalid.because(format!("'{subject}' is an alias of '{real}'")).advise("change that subject itself")),

@@ -46,7 +46,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
 pub(crate) async fn one(call: &Call) -> Result<Value> {
     let name = call.name("topic")?;
     if call.sampler.view().await?.snapshot.topic(name).is_none() {
-        // The list omits what the user may not see, and this says whether that is the reason.
+        // The list omits unauthorized topics. This request reports whether that is the reason.
         call.topic(name).await?;
     }
     let view = call.sampler.view_with(|snapshot| snapshot.topic(name).is_some()).await?;

@@ -1,4 +1,4 @@
-//! Open transactions, what they hold back, and their abortion.
+//! Lists open transactions and the records that they block, and aborts them.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ const BATCH: usize = 5000;
 const OPEN: [TransactionState; 4] =
     [TransactionState::Ongoing, TransactionState::PrepareAbort, TransactionState::PrepareCommit, TransactionState::PrepareEpochFence];
 
-/// Returns the transactions that the partitions know as open. Only those partitions are asked whose
-/// last stable offset is before the end that they had in the snapshot, or that `named` has.
+/// Finds open transactions in the `named` partitions and in those whose last stable offset is below
+/// their end offset in the snapshot.
 async fn in_partitions(
     call: &Call,
     admin: &Admin,
@@ -124,7 +124,7 @@ pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
         let command = format!("{tool} forceTerminateTransaction{}", flag("transactionalId", id));
         let apply = async move { Ok(admin.force_terminate_transaction(id).await.map(|()| DONE.to_owned())?) };
         let plan = Plan::new(effect, command, Box::pin(apply)).warn(["Its producer is fenced, and has to start again"]);
-        // The time tells the transaction from the next of its id.
+        // The start time distinguishes this transaction from the next with the same id.
         return Ok(plan.confirmed_by(id).pinning_value("began", long(began)));
     }
     let (topic, partition, start) = (call.name("topic")?, call.int("partition")?, call.offset("start")?);
@@ -133,7 +133,7 @@ pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
     let state = states.into_iter().find(|state| state.current_transaction_start_offset == Some(start));
     let state =
         state.ok_or_else(|| Cause::NotFound.because(format!("no open transaction starts at offset {start} of {topic_partition}")))?;
-    // A marker in one partition of a transaction that goes on would break its atomicity.
+    // Aborting a live transaction in one partition would break its atomicity.
     if uncoordinated(admin, vec![(topic_partition.clone(), state.clone())]).await?.is_empty() {
         return Err(Cause::Failed.because("the transaction does not hang: its coordinator knows it").advise("abort it by its id"));
     }

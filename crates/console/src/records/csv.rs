@@ -35,7 +35,7 @@ fn cell(text: &str) -> String {
     format!("\"{}\"", cell.replace('"', "\"\""))
 }
 
-/// A missing key or value is a cell without quotes, which an empty one has.
+/// Formats a CSV line. A null key or value is an empty cell, and an empty one is `""`.
 pub(crate) fn line(record: &ToPrint<'_>, formats: Formats) -> String {
     let [key, value] = [(record.key, 0), (record.value, 1)].map(|(bytes, at)| match (bytes, record.shown[at]) {
         (None, _) => String::new(),

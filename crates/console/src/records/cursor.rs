@@ -1,4 +1,4 @@
-//! The text from which a scan goes on: the topic's id, and `PARTITION:START:EDGE:END` for each partition.
+//! The cursor for resuming a scan: the topic id, and `PARTITION:START:EDGE:END` per partition.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub(crate) topic_id: String,
-    /// The first offset of the scan, the edge of what it has covered, and its end. They never descend.
+    /// Each partition's start offset, resume position and end offset, in non-decreasing order.
     pub(crate) places: BTreeMap<i32, [i64; 3]>,
 }
 

@@ -1,4 +1,4 @@
-//! Fetches batches from all leaders at once, and finds out what became of their transactions.
+//! Fetches batches from all leaders concurrently, and determines their transaction outcomes.
 //!
 //! A consumer either hides aborted records or cannot tell them from others. A broker names the
 //! aborted transactions only to a `read_committed` fetch, and answers that only below the last stable
@@ -24,17 +24,16 @@ use crate::problem::{Cause, Problem, Result, only};
 
 /// A broker with the records on its disk answers at once. One with tiered storage needs the time.
 const MAX_WAIT_MS: i32 = 2000;
-/// The most fetches that look for one record. Each asks for four times as much as the last.
+/// The maximum number of fetches to find one record. Each is four times as large as the last.
 const MAX_FETCHES_FOR_ONE: usize = 6;
 const DECOMPRESSED: DecompressionLimits = DecompressionLimits { max_record_bytes: 32 << 20, max_batch_bytes: 256 << 20 };
 
-/// What became of the transaction in which a record was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Plain,
     Committed,
     Aborted,
-    /// No end of it was seen.
+    /// No commit or abort marker was seen.
     Open,
 }
 
@@ -42,7 +41,7 @@ pub(crate) enum Fate {
 #[derive(Clone, Debug)]
 pub(crate) struct Bounds {
     pub(crate) offsets: Range<i64>,
-    /// The first offset of the oldest open transaction, or else the end.
+    /// The last stable offset.
     pub(crate) stable: i64,
 }
 
@@ -89,7 +88,7 @@ pub(crate) struct Wanted {
     pub(crate) is_stable: bool,
 }
 
-/// What a broker has sent of one partition.
+/// One partition's data from a fetch response.
 pub(crate) struct Fetched {
     topic: Arc<str>,
     partition: i32,
@@ -198,7 +197,7 @@ impl Fetched {
         Some(Batch { fetched: self, content, bytes, next_offset, fate: Fate::Plain })
     }
 
-    /// Returns the whole batches.
+    /// Returns the complete batches, without a truncated last one.
     pub(crate) fn batches(&self) -> Vec<Batch<'_>> {
         let (mut batches, mut at) = (Vec::new(), 0);
         while let Some(batch) = self.batch_at(at) {
@@ -213,7 +212,7 @@ impl Fetched {
     }
 }
 
-/// Source: `CompletedFetch`.
+/// Marks batches from the broker's list of aborted transactions. Source: `CompletedFetch`.
 fn mark_by_index(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction]) {
     let mut aborted: Vec<(i64, i64)> = aborted.iter().map(|it| (it.first_offset, it.producer_id)).collect();
     aborted.sort_unstable();
@@ -242,7 +241,7 @@ fn mark_by_markers(batches: &mut [Batch<'_>]) {
 type RecordsOf<'a> = Box<dyn Iterator<Item = std::result::Result<Record, BatchError>> + 'a>;
 
 impl Batch<'_> {
-    /// Returns the producer of a transactional batch, and how its transaction ends if this is the marker.
+    /// Returns a transactional batch's producer id, and the outcome if it is a control batch.
     fn transaction(&self) -> Option<(i64, Option<Fate>)> {
         let Content::Batch(view) = &self.content else { return None };
         let marker = view.header().is_control().then(|| view.records_within(DECOMPRESSED).next()?.ok()?.key).flatten();
@@ -251,7 +250,7 @@ impl Batch<'_> {
         view.header().is_transactional().then_some((view.header().producer_id, fate))
     }
 
-    /// Returns the records, of which a marker has none. After an error the caller must stop.
+    /// Returns the records, or none for a control batch. The caller must stop after an error.
     pub(crate) fn records(&self) -> impl Iterator<Item = std::result::Result<ConsumerRecord, BatchError>> {
         let (timestamp_type, leader_epoch) = match &self.content {
             Content::Batch(view) => {
@@ -283,7 +282,7 @@ impl Batch<'_> {
     }
 }
 
-/// Returns the first record from an offset on that one fetch brings, and the size of that fetch.
+/// Fetches once, and returns the first record at or after the offset and the response size.
 pub(crate) async fn first(cluster: &Cluster, topic: &str, wanted: Wanted) -> Result<(Option<(ConsumerRecord, Fate)>, usize)> {
     first_before(cluster, topic, wanted, wanted.offset).await
 }

@@ -12,10 +12,10 @@ use crate::fields::{Fields, wrong};
 use crate::problem::{Cause, Result};
 
 const MAX_FILTER_BYTES: usize = 10_000;
-/// How many of a path's last steps may be one name with dots. The condition repeats them.
+/// The maximum number of trailing path segments that are also tried as one dotted name.
 const MAX_DOTTED_STEPS: usize = 8;
 
-/// Returns the name and the indexes of a step such as `items[0]`, the latter as jq has them.
+/// Splits a path segment such as `items[0]` into its name and its indexes in jq syntax.
 fn indexed(step: &str) -> Option<(Value, String)> {
     let (name, indexes) = step.strip_suffix(']')?.split_once('[')?;
     let indexes = indexes.split("][").map(|index| Some(format!("[{}]", index.parse::<u32>().ok()?)));
@@ -24,9 +24,8 @@ fn indexed(step: &str) -> Option<(Value, String)> {
 
 /// Returns the condition for a comparison of a field.
 ///
-/// The page has one box for a path and one for a value, and no way to name a type. So digits in a
-/// path are an index or a name, and a value without quotes also compares with a string that has it.
-/// The last steps also find a name with dots, such as `http.status`, where nothing is named `http`.
+/// The form has no type selector. So digits in a path match an index or a name, an unquoted value
+/// also matches a string, and `http.status` matches a dotted name if there is no `http`.
 fn condition(field: &Value) -> Result<String> {
     let (steps, text) = (field.text("path")?.trim().split('.').filter(|step| !step.is_empty()), field.text("value")?);
     let step = |step: &str| match (step.parse::<u32>(), indexed(step), Value::from(step)) {

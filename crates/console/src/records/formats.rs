@@ -1,12 +1,11 @@
-//! The formats in which a request reads and writes keys and values. Their names are those of the
-//! tools' deserializers.
+//! The key and value formats of a request, named like the CLI's deserializers.
 
 use ottla_record_tools::console_consumer::deserializer::Deserializer;
 
 use crate::fields::Fields;
 use crate::problem::Result;
 
-/// `auto` goes by the schema that a record names, and otherwise by its bytes.
+/// `auto` uses the record's schema id if it has one, and otherwise guesses from the bytes.
 const NAMES: [&str; 9] = ["auto", "text", "hex", "long", "integer", "short", "double", "float", "boolean"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +29,7 @@ impl Format {
         Deserializer::parse(if self == Format::TEXT { "string" } else { self.0 }, false)
     }
 
-    /// Returns the bytes for which a text stands. Blanks only count in text.
+    /// Encodes a string in this format. White space is significant only in text.
     pub(crate) fn bytes_of(self, text: &str) -> Option<Vec<u8>> {
         match self {
             Format::AUTO | Format::TEXT => Some(text.into()),
@@ -42,13 +41,13 @@ impl Format {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Formats {
-    /// Of the key and of the value.
+    /// The key format and the value format.
     pub(crate) parts: [Format; 2],
     pub(crate) headers: Format,
 }
 
 impl Formats {
-    /// `format` is for all that has no format of its own.
+    /// Reads the formats from a request. Its `format` field is the default for all parts.
     pub(crate) fn read(fields: &impl Fields) -> Result<Formats> {
         let all = Format(fields.choice("format", &NAMES[..3])?);
         Ok(Formats { parts: [Format::read(fields, "keyFormat", all)?, Format::read(fields, "valueFormat", all)?], headers: all })

@@ -17,12 +17,10 @@ use crate::call::Call;
 use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result, sentence};
 
-/// A condition may take its time for each record. So a scan looks this often whether it was
-/// cancelled, and fails if the records of one fetch take too long.
+/// How often a scan with a slow jq filter checks for cancellation, and its time limit per fetch.
 const YIELD_AFTER: Duration = Duration::from_millis(20);
 const MAX_TIME_FOR_FETCH: Duration = Duration::from_secs(60);
 
-/// The kinds of files with records.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Export {
     /// Lines of JSON with the stored bytes.
@@ -33,13 +31,13 @@ pub(crate) enum Export {
 }
 
 pub(crate) struct Judge {
-    /// One for each part of the filter.
+    /// One matcher for each part of the filter.
     lenses: Vec<Lens>,
     viewer: Lens,
     formats: Formats,
-    /// With it a row is the line of a file, and aborted records are left out.
+    /// If set, rows are lines of an export file, and aborted records are skipped.
     pub(crate) export: Option<Export>,
-    /// The partitions and offsets of the lines that were to be decoded, and are not.
+    /// The partitions and offsets of the exported records that could not be decoded.
     pub(crate) undecoded: BTreeSet<(i32, i64)>,
     /// Why a record cannot be exported.
     refusal: Option<Problem>,
@@ -134,7 +132,7 @@ impl Judge {
         detail
     }
 
-    /// Fails if the filter has stopped finding records, or an export cannot have a record.
+    /// Fails if the filter has exceeded a limit or a record cannot be exported.
     pub(crate) fn check(&mut self) -> Result<()> {
         self.refusal.clone().map_or(Ok(()), Err)?;
         if self.spent.as_mut().is_some_and(|[all, _]| std::mem::take(all) > MAX_TIME_FOR_FETCH) {
@@ -148,8 +146,7 @@ impl Judge {
         self.lenses.iter().find_map(Lens::outage).map(|why| sentence(&format!("the filter has seen records without their schemas: {why}")))
     }
 
-    /// Returns what may explain why a comparison finds nothing, such as a misspelt field, and what the
-    /// user should know about the decoded records.
+    /// Returns decoding warnings, and hints on why nothing matched, such as a misspelt field.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let reworded = |remark: String| {
             let remark = remark.replacen("where", "the filter", 1);

@@ -1,4 +1,4 @@
-//! Finds what a copy loses on its way through JSON and a schema, so that its preview can say so.
+//! Detects data loss when a record is re-encoded through JSON, so that the preview can warn.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use super::typed::{Typed, part_of};
 use crate::problem::{Cause, Result};
 
-/// The most ids of a file that are looked up.
+/// The maximum number of schema ids looked up per file.
 const MAX_IDS: usize = 20;
 
 /// A value that differs after a conversion.
@@ -30,7 +30,7 @@ enum Change {
     },
 }
 
-/// Protobuf passes over the fields that a schema lacks, so a record's JSON does not have them.
+/// Warns if decoding to JSON drops data, such as unknown Protobuf fields.
 pub(crate) async fn of_decoding(typed: &Typed<'_>, original: &RecordRead) -> Option<String> {
     let bytes = part_of(original, typed.part)?;
     let writer = typed.writer_like(&original.headers, bytes).await.ok()?.filter(|writer| writer.is_protobuf)?;
@@ -50,7 +50,7 @@ impl<'a> Comparison<'a> {
         Comparison { typed, decoder: typed.comparing_decoder() }
     }
 
-    /// Returns a warning if a number is rounded or a field renamed, and an error if a field gets other bytes.
+    /// Warns if a number is rounded or a field renamed. Fails if a bytes field changes.
     pub(crate) async fn losses(&mut self, original: &RecordRead, copy: &RecordRead) -> Result<Option<String>> {
         let (Some(decoder), Some(bytes)) = (&mut self.decoder, part_of(original, self.typed.part)) else { return Ok(None) };
         let (before, after) = (self.typed.decode(decoder, original).await, self.typed.decode(decoder, copy).await);
@@ -64,7 +64,7 @@ impl<'a> Comparison<'a> {
         let (mut renamed, mut rounded) = (None, None);
         for change in changes {
             match change {
-                // JSON without a schema is taken as the target's own notation.
+                // Schemaless JSON is assumed to use the target's notation for bytes.
                 Change::Bytes { .. } if before.is_none() => {}
                 Change::Bytes { field } => {
                     let place = if field.is_empty() { format!("the {part}") } else { format!("the field '{field}' of the {part}") };
@@ -84,7 +84,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// A file does not say which of its strings were bytes, so only the schema that decoded it is safe.
+/// Warns if the file was exported with another schema: it does not mark which strings are bytes.
 pub(crate) async fn of_file(typed: &Typed<'_>, file: &str) -> Option<String> {
     let (part, subject) = (typed.part.name(), &typed.subject);
     let id_at = |rest: &str| rest.trim_start_matches([':', ' ']).split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
@@ -102,12 +102,12 @@ fn members(json: &RawValue) -> Option<BTreeMap<String, &RawValue>> {
     serde_json::from_str(json.get()).ok()
 }
 
-/// Adds the values that differ. A field that only the copy has is not a change, since it is a default.
+/// Collects the values that differ. Fields that only the copy has are defaults, and are ignored.
 fn compare(before: &RawValue, after: &RawValue, field: &str, changes: &mut Vec<Change>) {
     let items = |json| serde_json::from_str::<Vec<&RawValue>>(RawValue::get(json)).ok();
     match (members(before), members(after)) {
         (Some(old), Some(new)) => {
-            // The encoder was given the name of JSON. It prefers the field that has it as such.
+            // The encoder received JSON names, and prefers a JSON name over a declared name.
             let mut by_name = BTreeMap::new();
             for at in [1, 0] {
                 by_name.extend(new.iter().filter_map(|(names, member)| Some((names.split(NAMES_MARK).nth(at)?, member))));

@@ -1,8 +1,7 @@
 //! Reads records without a consumer, so that browsing joins no group and commits nothing.
 //!
-//! `fetch` gets batches and the fate of their transactions, `scan` walks all partitions at once
-//! and goes on from a `cursor`, `judge` applies a request's `filter` to what `secrets` leaves of a
-//! record, and `show` or `csv` turns that into text in the request's `formats`.
+//! `fetch` gets batches, `scan` reads all partitions and resumes from a `cursor`, `secrets` redacts
+//! records, `matcher` applies the `filter`, and `show` or `csv` renders them in the `formats`.
 //!
 //! For new records, `typed` knows a topic's schemas and `placement` finds the partitions of keys.
 

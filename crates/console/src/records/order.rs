@@ -5,9 +5,8 @@ use std::collections::HashMap;
 use ottla_record_tools::record_json::RecordRead;
 use ottla_wire::internal::SharedSort;
 
-/// Merges the records of several partitions by their times, and keeps the order within each. Otherwise
-/// the older value of a key that lies in two could be written last. `place` returns the partition
-/// and the time.
+/// Merges partitions by timestamp, keeping the order within each, so that the newest value of a key
+/// in several partitions is written last. `place` returns a record's partition and timestamp.
 pub(crate) fn in_order_of_time<T>(records: &mut Vec<T>, place: impl Fn(&T) -> (Option<i32>, Option<i64>)) {
     if records.iter().any(|record| !matches!(place(record), (Some(_), Some(_)))) {
         return;

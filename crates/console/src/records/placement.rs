@@ -1,8 +1,8 @@
 //! Finds the partitions for new records.
 //!
-//! Order and compaction work within a partition, and clients differ in how they hash a key. So a
-//! record goes where its key lies, and a tombstone to each partition that has a value of it. A new
-//! key goes where the hash puts it that explains the other keys.
+//! Ordering and compaction are per partition, and clients hash keys differently. So a record goes
+//! to the partition that already has its key, and a tombstone to all that do. A new key uses the
+//! partitioner that matches the existing keys.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
@@ -23,12 +23,12 @@ use crate::call::Call;
 use crate::plan::{counted, joined};
 use crate::problem::{Cause, Result};
 
-/// How long the search for keys takes at most. A tombstone in the wrong place does more harm.
+/// The timeouts of the key search. Tombstones get longer, as a misplaced one does more harm.
 const PATIENCE: Duration = Duration::from_secs(3);
 const PATIENCE_FOR_TOMBSTONES: Duration = Duration::from_secs(15);
-/// The number of keys by which the hash is told.
+/// The number of keys sampled to detect the partitioner.
 const SAMPLED: usize = 200;
-/// Another hash than Java's counts only if it would fit by chance at most once in so many times.
+/// A non-Java partitioner is assumed only if the odds of a chance match are at most 1 in this.
 const ODDS: usize = 100;
 
 type Hash = fn(&[u8], usize) -> i32;
@@ -48,7 +48,6 @@ fn by_fnv1a(key: &[u8], partitions: usize) -> i32 {
     (hash as i32 % partitions as i32).abs()
 }
 
-/// The newest record of a key in one partition.
 #[derive(Clone, Copy)]
 struct Newest {
     offset: i64,
@@ -56,12 +55,12 @@ struct Newest {
     has_value: bool,
 }
 
-/// What a search has seen of a topic.
+/// The results of searching a topic for keys.
 struct Survey {
     /// For each key of the new records, its newest record in each partition.
     found: HashMap<Bytes, BTreeMap<i32, Newest>>,
     sampled: usize,
-    /// For each of [`HASHES`], whether it explains all sampled keys.
+    /// For each of [`HASHES`], whether it matches the partitions of all sampled keys.
     fitting: [bool; 3],
     scanned: i64,
 }
@@ -70,12 +69,12 @@ impl Survey {
     fn see(&mut self, record: &ConsumerRecord, fate: Fate, partitions: usize) {
         self.scanned += 1;
         let Some(key) = record.key.as_ref().filter(|_| fate != Fate::Aborted) else { return };
-        // A tombstone may have gone astray itself.
+        // Do not sample tombstones, which may themselves be in the wrong partition.
         if self.sampled < SAMPLED && record.value.is_some() && !key.is_empty() {
             self.sampled += 1;
             self.fitting.iter_mut().zip(HASHES).for_each(|(fits, (_, hash))| *fits &= hash(key, partitions) == record.partition);
         }
-        // Finding a key must not confirm a guess of the secret in it.
+        // Skip redacted keys, or a match would confirm a guessed secret.
         let Some(places) = self.found.get_mut(key).filter(|_| secrets::hidden(record).is_none_or(|it| it.key == record.key)) else {
             return;
         };
@@ -95,7 +94,7 @@ impl Survey {
         note.or(scan.notes.pop()).map_or(Ok(()), |note| Err(Cause::Failed.because(note)))
     }
 
-    /// Returns the hash that explains the sampled keys, and the client that has it.
+    /// Returns the partitioner that matches the sampled keys, and the name of its client.
     fn hash(&self, partitions: usize) -> Option<(&'static str, Hash)> {
         let is_telling = partitions.saturating_pow(self.sampled as u32) >= ODDS;
         (0..HASHES.len()).find(|at| self.fitting[*at] && (*at == 0 || is_telling)).map(|at| HASHES[at])
@@ -114,7 +113,7 @@ impl Survey {
 pub(crate) struct Placement {
     partitions: Vec<Vec<i32>>,
     pub(crate) warnings: Vec<String>,
-    /// Whether a record goes elsewhere than the tools would put it.
+    /// Whether any record gets a different partition than the CLI would choose.
     pub(crate) differs: bool,
 }
 
@@ -130,7 +129,7 @@ impl<'a> Tally<'a> {
 }
 
 impl Placement {
-    /// `home` is for a copy: the partition of its original, which counts if the search finds no other.
+    /// Chooses the partitions. For a copy, `home` is the original's partition, used as a fallback.
     pub(crate) async fn find(call: &Call, topic: &TopicMetadata, records: &[RecordRead], home: Option<i32>) -> Placement {
         let found: HashMap<_, _> = records.iter().filter_map(|record| Some((record.key.clone()?, BTreeMap::new()))).collect();
         let (count, deletes) = (topic.partitions.len(), records.iter().any(|record| record.key.is_some() && record.value.is_none()));
@@ -144,7 +143,7 @@ impl Placement {
         let read = timeout(if deletes { PATIENCE_FOR_TOMBSTONES } else { PATIENCE }, survey.read(call, topic)).await;
         let gap = match read {
             Ok(read) => read.err().map(|problem| problem.of("not all partitions were searched for the keys").message),
-            // A hash that explains many keys is a good enough guide for all but tombstones.
+            // Except for tombstones, a partitioner that matches a full sample is good enough.
             Err(_) if !deletes && survey.sampled == SAMPLED && survey.hash(count).is_some() => None,
             Err(_) => Some(format!(
                 "Only about {} were searched for the keys, so another partition may have older ones",
@@ -164,7 +163,7 @@ impl Placement {
                 continue;
             };
             let (places, by_java) = (survey.places(key), partition_for_key(key, count));
-            // The original's partition says nothing of a key that has also lain in another.
+            // Ignore the original's partition if the key was found in several.
             let home = home.filter(|_| survey.found.get(key).is_none_or(|partitions| partitions.len() <= 1));
             let chosen = match (*partition, places.last()) {
                 (Some(partition), _) => vec![partition],
@@ -233,7 +232,7 @@ impl Placement {
         self.partitions.iter().map(joined).collect::<Vec<_>>().join(" ")
     }
 
-    /// Reads what [`Placement::pinned`] has written for so many records.
+    /// Parses the output of [`Placement::pinned`] for `records` records.
     pub(crate) fn parse(text: &str, records: usize, topic: &TopicMetadata) -> Option<Placement> {
         let list = |list: &str| {
             let list: BTreeSet<i32> = list.split_terminator(',').map(|it| it.parse().ok()).collect::<Option<_>>()?;

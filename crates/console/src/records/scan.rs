@@ -1,10 +1,8 @@
 //! Reads all partitions of a topic at once, towards older or newer records.
 //!
-//! Kafka only reads forward. So a partition is read backward in chunks, whose lengths follow the
-//! bytes that an offset has taken so far.
+//! Kafka only reads forward, so a backward scan reads chunks, sized by the bytes per offset so far.
 //!
-//! Invariant: a partition's edge is exactly where the rows that were taken end. So a scan that goes
-//! on from a cursor neither repeats nor skips a record.
+//! Invariant: a cursor is exactly after the returned rows, so resuming repeats and skips nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -23,13 +21,13 @@ use super::judge::Judge;
 use crate::fields::{long, wrong};
 use crate::problem::{Cause, Problem, Result, only};
 
-/// The bytes that all partitions together ask for at once.
+/// The total fetch size per round, over all partitions.
 const ROUND_BYTES: usize = 8 << 20;
 const FIRST_CHUNK: usize = 8 << 10;
 const LARGEST_CHUNK: usize = 512 << 10;
 /// The number of rows that all partitions together read ahead at first.
 const READ_AHEAD: usize = 1000;
-/// The most bytes of records that one reading of a partition keeps, and of rows that wait.
+/// The maximum bytes kept from one partition fetch, and the maximum bytes of buffered rows.
 const KEPT_BYTES: usize = 8 << 20;
 const WAITING_BYTES: usize = 64 << 20;
 /// After this many records, or 256 times as many bytes, a scan looks whether it was cancelled.
@@ -44,21 +42,20 @@ pub(crate) struct Row {
     pub(crate) text: String,
 }
 
-/// Sees each record of a forward scan, and whether the filter finds it.
+/// A callback for each record of a forward scan, with whether it matches the filter.
 pub(crate) type Observer<'a> = &'a mut dyn FnMut(&ConsumerRecord, Fate, bool);
 
-/// One partition.
 struct Lane {
     /// All offsets of the scan, with those that earlier requests have covered.
     whole: Range<i64>,
     unread: Range<i64>,
     stable: i64,
-    /// What was found and not taken yet, with the next row first.
+    /// The matching rows that have not been returned yet, in output order.
     rows: VecDeque<Row>,
-    /// The most rows that one reading keeps.
+    /// The maximum number of rows kept from one fetch.
     keep: usize,
     chunk_bytes: usize,
-    /// The room that its batches need. A broker leaves out a batch that does not fit.
+    /// The fetch size that this partition's batches need. A broker omits a batch that does not fit.
     batch_bytes: usize,
     /// The number of offsets in the next chunk.
     span: i64,
@@ -67,7 +64,7 @@ struct Lane {
     failures: u8,
 }
 
-/// The last offsets of a lane's unread range, while they are read.
+/// The offset range that a backward scan is reading: the end of a partition's unread range.
 struct Chunk {
     from: i64,
     /// The offset of the next fetch.
@@ -91,7 +88,7 @@ impl Lane {
         }
     }
 
-    /// Returns the offset between the rows that were taken and all others.
+    /// Returns the resume offset, which separates the returned rows from the rest.
     fn edge(&self, is_backward: bool) -> i64 {
         match is_backward {
             true => self.rows.front().map_or(self.unread.end, |row| row.offset + 1),
@@ -130,9 +127,9 @@ impl Lane {
     }
 }
 
-/// What one response had for a lane.
+/// The rows from one fetch of a partition.
 struct Reading {
-    /// In the order of their offsets.
+    /// The rows in offset order.
     rows: Vec<Row>,
     has_dropped_rows: bool,
     first_offset: i64,
@@ -187,7 +184,7 @@ impl<'a> Scan<'a> {
         Scan { admin, topic, is_backward, lanes, most_kept, scanned: 0, notes: Vec::new() }
     }
 
-    /// Returns the text from which [`Scan::go_on`] continues, or `None` if nothing is left.
+    /// Returns the cursor for [`Scan::go_on`], or `None` if the scan is complete.
     pub(crate) fn cursor(&self) -> Option<String> {
         let places =
             self.lanes.iter().map(|(partition, lane)| (*partition, [lane.whole.start, lane.edge(self.is_backward), lane.whole.end]));
@@ -195,7 +192,7 @@ impl<'a> Scan<'a> {
     }
 
     pub(crate) fn go_on(&mut self, cursor: &str) -> Result<()> {
-        let Cursor { topic_id, places } = Cursor::parse(cursor).ok_or_else(|| wrong("cursor", "that of an earlier event"))?;
+        let Cursor { topic_id, places } = Cursor::parse(cursor).ok_or_else(|| wrong("cursor", "a cursor from an earlier event"))?;
         if topic_id != self.topic.id.to_string() {
             return Err(Cause::NotFound
                 .because("the cursor is not of this topic, or the topic was created again")
@@ -203,11 +200,11 @@ impl<'a> Scan<'a> {
         }
         let mut lanes = BTreeMap::new();
         for (partition, [start, edge, end]) in places {
-            // Without this partition's place the new cursor would call its records covered.
+            // If the partition were skipped, the next cursor would treat its records as scanned.
             let lane = self.lanes.remove(&partition);
             let mut lane = lane.ok_or_else(|| Cause::Unreachable.because(format!("partition {partition} cannot be read now")))?;
             let unread = if self.is_backward { start..edge } else { edge..end };
-            // Retention is found out by the first fetch, but a log can also have been cut.
+            // The first fetch detects retention, but the log may also have been truncated.
             lane.unread = unread.start..unread.end.min(lane.whole.end).max(unread.start);
             lane.whole = start..end;
             lanes.insert(partition, lane);
@@ -216,7 +213,7 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    /// Returns the number of offsets that are not behind the edge yet.
+    /// Returns the number of offsets that remain to be scanned.
     pub(crate) fn left(&self) -> i64 {
         self.lanes
             .values()
@@ -251,7 +248,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Fetches once for the partitions that have no rows, with those first that were read least.
+    /// Fetches once for the partitions without buffered rows, least-read first.
     pub(crate) async fn read(&mut self, judge: &mut Judge, mut observer: Option<Observer<'_>>) -> Result<()> {
         let mut hungry: Vec<(&i32, &Lane)> = self.lanes.iter().filter(|(_, lane)| lane.is_hungry()).collect();
         hungry.shared_sort_by_key(|(_, lane)| lane.readings);

@@ -1,6 +1,6 @@
 //! Hides the secrets in the records that Connect and SQL write for themselves.
 //!
-//! Invariant: a filter or a query sees a record only after this, so neither can guess a secret.
+//! Invariant: filters and queries see only redacted records, so they cannot probe for a secret.
 
 use bytes::Bytes;
 use ottla_cli::secret_text::HIDDEN;
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::problem::{Cause, Problem};
 
-/// Returns whether it has hidden anything. `name` is that of the member whose value this is.
+/// Redacts `value`, the member called `name`. Returns whether anything was changed.
 pub(crate) fn hide_in(value: &mut Value, name: &str) -> bool {
     match value {
         Value::Object(members) => members.iter_mut().fold(false, |hides, (name, value)| hide_in(value, name) | hides),
@@ -20,7 +20,7 @@ pub(crate) fn hide_in(value: &mut Value, name: &str) -> bool {
         Value::String(text) => {
             let shown = match name {
                 "statement" | "statementText" | "text" => without_logins(&mask_secrets(text)),
-                // The name of a setting has a dot, which the `token` that identifies a command lacks.
+                // Match only dotted config names, not the `token` field that identifies a command.
                 _ if name.contains('.') && names_a_secret(name) && !text.is_empty() => HIDDEN.to_owned(),
                 _ => without_logins(text),
             };
@@ -35,7 +35,7 @@ fn of_json(json: &[u8]) -> Option<Bytes> {
     hide_in(&mut value, "").then(|| value.to_string().into())
 }
 
-/// Returns what replaces the key and what replaces the value, or `None` if they have no secrets.
+/// Returns the redacted key and value, or `None` if they have no secrets.
 pub(crate) fn hidden_parts(topic: &str, key: &[u8], value: &[u8]) -> Option<[Option<Bytes>; 2]> {
     let keeper = if is_sql_commands(topic) { Keeper::SqlCommands } else { Keeper::by_record(key, value)? };
     match keeper {
@@ -52,7 +52,7 @@ pub(crate) fn hidden(record: &ConsumerRecord) -> Option<ConsumerRecord> {
     Some(ConsumerRecord { key: key.or_else(|| record.key.clone()), value: value.or_else(|| record.value.clone()), ..record.clone() })
 }
 
-/// A copy would show the secrets, or store their hidden form in their place.
+/// The error for copying a record with secrets, which would leak them or store their masks.
 pub(crate) fn not_copied(record: &ConsumerRecord) -> Problem {
     let place = format!("offset {} of partition {}", record.offset, record.partition);
     Cause::Denied

@@ -11,14 +11,13 @@ use super::fetch::Fate;
 use super::formats::{Format, Formats};
 use crate::fields::{items_in, long};
 
-/// The bytes of text that a list has of a key, a value or a header, and that one record's page has
-/// of the key, of the value, and of all headers together.
+/// Display limits in bytes for a key, value or header. The detail page's headers share one limit.
 const IN_LIST: usize = 400;
 const IN_DETAIL: usize = 256 << 10;
 const MAX_HEADERS: usize = 100;
 const PARTS: [&str; 2] = ["key", "value"];
 
-/// Text in pieces, up to a limit.
+/// Rendered text as a list of spans, truncated at a size limit.
 struct Pieces {
     pieces: Vec<(&'static str, String)>,
     room: usize,
@@ -36,7 +35,7 @@ impl Pieces {
                 &inert::escaped(&String::from_utf8_lossy(beginning), if layout == Layout::Indented { &['\n', '\t'][..] } else { &[] }),
             );
         } else if let Some(text) = readable::as_text(bytes).filter(|_| format != Format::HEX) {
-            // Only the whole of a text shows whether it is JSON.
+            // Keep all of what may be JSON, because a truncated text would not parse.
             let end = if text.trim_ascii_start().starts_with(['{', '[']) { text.len() } else { text.floor_char_boundary(room + 4) };
             readable::pieces(&bytes[..end], layout, &mut |kind, text| {
                 let name = match kind {
@@ -88,12 +87,12 @@ fn datum(pieces: &Pieces, stored: &[u8], shown: Shown, format: Format) -> Value 
     json!({"kind": kind, "text": pieces.text(), "bytes": stored.len(), "isCut": pieces.is_cut, "schema": schema})
 }
 
-/// Returns the headers. Each value gets the room that `room` gives it after so many bytes of others.
+/// Renders the headers. `room` maps the bytes used so far to the next value's size limit.
 fn headers(record: &ConsumerRecord, format: Format, layout: Layout, room: fn(usize) -> usize) -> Value {
     let mut used = 0;
     let header = |RecordHeader { key, value }: &RecordHeader| {
         let value = value.as_ref().map(|value| {
-            // A stack trace keeps its lines, and JSON gets none that it did not have.
+            // Keep the line breaks of a stack trace, but do not pretty-print one-line JSON.
             let layout = if value.contains(&b'\n') { layout } else { Layout::OneLine };
             let pieces = Pieces::of(value, format, layout, room(used));
             used += room(used) - pieces.room;
@@ -104,7 +103,7 @@ fn headers(record: &ConsumerRecord, format: Format, layout: Layout, room: fn(usi
     record.headers.iter().take(MAX_HEADERS).map(header).collect()
 }
 
-/// Returns a record as a list has it. It must be the lens's current one.
+/// Renders a record for the list view. It must be the current record of `lens`.
 pub(crate) fn row(record: &ConsumerRecord, fate: Fate, lens: &Lens, formats: Formats) -> Value {
     let seen = lens.view(record);
     let mut row =
@@ -124,10 +123,10 @@ pub(crate) fn row(record: &ConsumerRecord, fate: Fate, lens: &Lens, formats: For
     row
 }
 
-/// Returns a key or value as a field of the page can hold it without changing it, and its format.
+/// Returns a key or value as text that an edit form can hold losslessly, and its format.
 fn draft(seen: &ToPrint<'_>, at: usize, format: Format) -> Value {
     let Some(bytes) = [seen.key, seen.value][at] else { return json!({"text": "", "as": "null"}) };
-    // The field of a key has one line, and that of a value turns \r into \n.
+    // The key input is single-line, and the value input converts `\r` to `\n`.
     let kept: &[char] = if at == 0 { &[] } else { &['\n', '\t'] };
     let plain = readable::as_text(bytes).filter(|text| format != Format::HEX && inert::escaped(text, kept) == *text);
     let (text, format) = match (seen.shown[at], plain) {
@@ -140,7 +139,7 @@ fn draft(seen: &ToPrint<'_>, at: usize, format: Format) -> Value {
     json!({"text": text, "as": format})
 }
 
-/// Returns a record as its own page has it. It must be the lens's current one.
+/// Renders a record for the detail page. It must be the current record of `lens`.
 pub(crate) fn detail(record: &ConsumerRecord, fate: Fate, lens: &Lens, formats: Formats) -> Value {
     let (seen, mut detail) = (lens.view(record), json!({"record": row(record, fate, lens, formats)}));
     let headers = headers(record, formats.headers, Layout::Indented, |used| IN_DETAIL.saturating_sub(used).max(IN_LIST));

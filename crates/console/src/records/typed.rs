@@ -1,4 +1,4 @@
-//! The schemas of a topic: encodes new records by them, and finds those that do not follow them.
+//! Encodes new records with a topic's schemas, and detects records that do not use them.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -21,7 +21,7 @@ use crate::plan::counted;
 use crate::problem::{Cause, Problem, Result, sentence};
 
 const PATIENCE: Duration = Duration::from_secs(8);
-/// The most schemas that are looked up for one request. Bytes that only look like ids have more.
+/// The maximum schema lookups per request. Random bytes can look like many different ids.
 const MAX_SCHEMAS: usize = 100;
 
 pub(crate) fn part_of(record: &RecordRead, part: Part) -> Option<&Bytes> {
@@ -67,12 +67,12 @@ impl Writer {
     }
 }
 
-/// A rule that stands against writing is not a mistake of the request.
+/// Converts a serializer error. A data contract rule that blocks writes is not a bad request.
 fn refusal(error: SerdesError) -> Problem {
     if matches!(error, SerdesError::Config(_)) { Cause::Unsupported.because(error.to_string()) } else { error.into() }
 }
 
-/// The keys or the values of a topic, and their subject.
+/// The subject and schema of a topic's keys or values.
 pub(crate) struct Typed<'a> {
     topic: &'a str,
     pub(crate) part: Part,
@@ -80,7 +80,7 @@ pub(crate) struct Typed<'a> {
     registry: Result<&'a Registry>,
     /// The subject's latest version, if it exists.
     pub(crate) latest: Result<Option<RegisteredSchema>>,
-    /// What a writer has to assume, because its schema does not say it.
+    /// The encoder's warning about an ambiguous schema.
     doubt: OnceLock<String>,
 }
 
@@ -104,7 +104,6 @@ impl<'a> Typed<'a> {
         matches!(self.latest, Ok(Some(_)))
     }
 
-    /// Returns the writer of the latest version.
     pub(crate) async fn writer(&self) -> Result<Writer> {
         let missing =
             || Cause::NotFound.because(format!("there is no subject '{}'", self.subject)).advise("register it, or choose a format");
@@ -119,7 +118,7 @@ impl<'a> Typed<'a> {
         Ok(writer)
     }
 
-    /// Returns the writer of the schema that a stored key or value names, if it names one.
+    /// Returns an encoder for the schema id in a stored key or value, if it has one.
     pub(crate) async fn writer_like(&self, headers: &[RecordHeader], bytes: &[u8]) -> Result<Option<Writer>> {
         let Some(framed) = Framed::read(self.part, headers, bytes) else { return Ok(None) };
         let registry = self.registry.clone()?;
@@ -175,7 +174,7 @@ impl<'a> Typed<'a> {
         Ok(found.or_else(|error| if error.is_not_found() { Ok(false) } else { Err(error) })?)
     }
 
-    /// Returns the number of records whose part is not written by a version of the subject.
+    /// Counts the records whose key or value does not use a version of the subject.
     pub(crate) async fn misfits(&self, records: &[RecordRead]) -> Result<usize> {
         let (Some(latest), Ok(registry), Some(mut decoder)) = (self.latest.clone()?, &self.registry, self.decoder()) else { return Ok(0) };
         let mut known: HashMap<SchemaId, bool> = latest.id.map(|id| (SchemaId::Id(id), true)).into_iter().collect();
@@ -193,8 +192,7 @@ impl<'a> Typed<'a> {
     }
 }
 
-/// Returns whether bytes seem to name a schema. A long may look so too, and registries count from
-/// 1 or 100,001.
+/// Returns whether bytes have a plausible schema id (from 1 or 100,001), as opposed to a long.
 fn names_schema(part: Part, headers: &[RecordHeader], bytes: &[u8]) -> bool {
     let is_in_header = headers.iter().any(|header| header.key == part.header().as_bytes());
     let is_likely = |framed: Framed<'_>| matches!(framed.id, SchemaId::Id(1..0x10_0000)) && bytes.len() != size_of::<i64>();

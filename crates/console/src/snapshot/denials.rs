@@ -1,5 +1,4 @@
-//! What the cluster has denied a user, so that the renewals do not ask for it again and again. The
-//! brokers log each denial, and operators set alerts on those lines.
+//! Caches authorization failures, so that refreshes do not flood the brokers' logs and alerts.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -25,7 +24,7 @@ impl Denials {
         Denials { since, sizes: None, configs: BTreeSet::new(), of_configs: None, records: BTreeSet::new() }
     }
 
-    /// Returns those that still count at this time.
+    /// Returns the denials that have not expired at `now`.
     pub(super) fn at(&self, now: Instant) -> Denials {
         if now.saturating_duration_since(self.since) < ASK_AGAIN_AFTER { self.clone() } else { Denials::none(now) }
     }

@@ -1,4 +1,4 @@
-//! Asks a cluster for the next snapshot. What it does not tell becomes a gap, and the rest goes on.
+//! Collects a cluster snapshot. A failed request is recorded as a gap instead of aborting it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
     })
 }
 
-/// Returns a whole snapshot. After a change of the user's it takes nothing over from `old` unasked.
+/// Collects a full snapshot. After a user's change it reuses no cached data from `old`.
 pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change: bool) -> Result<Snapshot> {
     let mut new = names(admin).await?;
     if let Some(old) = old.filter(|_| !follows_change) {
@@ -199,7 +199,7 @@ async fn sizes(admin: &Admin, new: &mut Snapshot) {
     new.detail_gaps.extend(gap);
 }
 
-/// Adds what the bucket has of each tiered partition.
+/// Adds the remote storage state of each tiered partition.
 async fn tiers(admin: &Admin, new: &mut Snapshot) {
     let mut specs = BTreeMap::new();
     for topic in new.topics.iter().filter(|topic| topic.is_tiered) {

@@ -1,4 +1,4 @@
-//! What a snapshot holds, and its rows as JSON.
+//! The snapshot's data types and their JSON rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::denials::Denials;
 use crate::fields::long;
 use crate::problem::{Problem, sentence};
 
-/// The number of recent samples that are all kept, and that a small chart shows.
+/// The number of recent samples kept at full resolution, and shown in a sparkline.
 const RECENT: usize = 30;
 /// Older samples are this far apart, so a series has at most 150 values.
 const THINNED_MS: i64 = 30_000;
@@ -68,17 +68,17 @@ pub(crate) struct Partition {
     pub(crate) end: Option<i64>,
     /// The last stable offset, if a group reads the topic.
     pub(super) stable: Option<i64>,
-    /// On the disk.
+    /// The size on local disk.
     pub(crate) bytes: Option<i64>,
     pub(crate) remote_bytes: Option<i64>,
-    /// The number of offsets that the bucket of a tiered partition lacks.
+    /// The number of offsets not yet uploaded to remote storage.
     pub(crate) pending: Option<i64>,
 }
 
 pub(crate) struct Topic {
     pub(crate) metadata: Arc<TopicMetadata>,
     pub(crate) keeper: Option<Keeper>,
-    /// By their numbers.
+    /// Indexed by partition number.
     pub(crate) partitions: Vec<Partition>,
     pub(crate) retention_ms: Option<i64>,
     pub(crate) cleanup_policy: Option<String>,
@@ -125,7 +125,7 @@ impl Topic {
         self.metadata.partitions.iter().filter(|it| it.leader.is_some() && it.isr.len() < it.replicas.len()).count()
     }
 
-    /// Returns whether the brokers or a service keep the topic for themselves.
+    /// Returns whether this is an internal topic of the brokers or a service.
     pub(crate) fn is_internal(&self) -> bool {
         self.metadata.is_internal || self.keeper.is_some() || self.name().starts_with('_')
     }
@@ -201,22 +201,22 @@ pub(crate) struct Disk {
 }
 
 pub(crate) struct Snapshot {
-    /// When its first request was sent.
+    /// When the snapshot's first request was sent.
     pub(crate) began: Instant,
-    /// When its end offsets came.
+    /// When the end offsets were received.
     pub(super) sampled: Instant,
-    /// When its sizes and configs came. `None` if it has nothing but names.
+    /// When sizes and configs were received. `None` if the snapshot has only names.
     pub(super) detailed: Option<Instant>,
     pub(crate) cluster_id: Option<String>,
     pub(crate) brokers: Vec<i32>,
     pub(crate) disks: BTreeMap<i32, Vec<Disk>>,
-    /// Both are sorted by name.
+    /// `topics` and `groups` are sorted by name.
     pub(crate) topics: Vec<Topic>,
     pub(crate) groups: Vec<Group>,
     pub(crate) times: Vec<i64>,
     pub(crate) rates: Series,
     pub(crate) gaps: Vec<Problem>,
-    /// What is missing of the sizes and configs.
+    /// The errors from fetching sizes and configs.
     pub(super) detail_gaps: Vec<Problem>,
     pub(super) denials: Denials,
 }

@@ -1,4 +1,4 @@
-//! Renews one principal's snapshot while somebody looks at it, and its findings of `ottla health`.
+//! Refreshes a principal's snapshot and health checks in the background while they are in use.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -17,32 +17,32 @@ use crate::problem::{Cause, Problem, Result};
 use crate::work::Work;
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The pause is at least this many times as long as a renewal, so large clusters are asked less often.
+/// The minimum ratio of pause to refresh time, so that large clusters are polled less often.
 const REST_FACTOR: u32 = 4;
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 const IDLE_AFTER: Duration = Duration::from_secs(3600);
-/// How long a list waits for the details of the first snapshot, and the overview for its findings.
+/// How long a page waits for the first snapshot's details or for health check results.
 const PATIENCE: Duration = Duration::from_millis(150);
-/// How long a change, or a name that is not in the snapshot, waits for the next one.
+/// How long to wait for a refresh after a change, or for a name that the snapshot lacks.
 const RENEWAL_PATIENCE: Duration = Duration::from_secs(3);
-/// The brokers hear of a change shortly after the controller has answered.
+/// The time for a metadata change to reach the brokers after the controller responds.
 const SPREADING: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Default)]
 struct State {
     snapshot: Option<Arc<Snapshot>>,
-    /// Why the last renewal has failed, and when it began.
+    /// The error and start time of the last refresh, if it failed.
     failure: Option<(Problem, Instant)>,
 }
 
-/// When somebody has looked last, and whether the renewals run.
+/// The time of the last page view, and whether the refresh loop is running.
 struct Visits {
     last: Instant,
     is_running: bool,
 }
 
 impl Visits {
-    /// Returns whether the caller must start the renewals.
+    /// Records a page view. Returns whether the caller must start the refresh loop.
     fn visit(&mut self, now: Instant) -> bool {
         self.last = now;
         !std::mem::replace(&mut self.is_running, true)
@@ -54,7 +54,7 @@ impl Visits {
     }
 }
 
-/// The findings of `ottla health`, and until when nobody looks again.
+/// The cached result of `ottla health`, and when it expires.
 type Health = Option<(Arc<Result<Value>>, Instant)>;
 
 pub(crate) struct Sampler {
@@ -68,7 +68,7 @@ pub(crate) struct Sampler {
     is_checking: AtomicBool,
 }
 
-/// A snapshot, and how good it is.
+/// A snapshot and its staleness.
 pub(crate) struct View {
     pub(crate) snapshot: Arc<Snapshot>,
     pub(crate) stale: Option<Problem>,
@@ -100,7 +100,7 @@ impl Sampler {
         })
     }
 
-    /// Returns the newest snapshot. Only a visit that starts the renewals waits for the cluster.
+    /// Returns the newest snapshot. Only the call that starts the refresh loop has to wait.
     pub(crate) async fn view(self: &Arc<Self>) -> Result<View> {
         let mut states = self.state.subscribe();
         if self.visits.lock().visit(Instant::now()) {
@@ -115,7 +115,7 @@ impl Sampler {
         }
     }
 
-    /// Returns a snapshot for which `has` holds, if the next one does.
+    /// Returns the snapshot, after waiting for one refresh if it does not satisfy `has`.
     pub(crate) async fn view_with(self: &Arc<Self>, has: impl Fn(&Snapshot) -> bool) -> Result<View> {
         let view = self.view().await?;
         if has(&view.snapshot) || view.stale.is_some() {
@@ -159,7 +159,7 @@ impl Sampler {
         Ok(())
     }
 
-    /// Returns what `ottla health` has found last, and lets it look again if that is old.
+    /// Returns the cached `ottla health` result, and starts a refresh if it has expired.
     pub(crate) async fn health(self: &Arc<Self>) -> Option<Arc<Result<Value>>> {
         let mut looks = self.health.subscribe();
         let is_old = looks.borrow().as_ref().is_none_or(|(_, until)| *until <= Instant::now());
@@ -168,14 +168,14 @@ impl Sampler {
             self.work.start(Box::new(move || Box::pin(async move { sampler.check_health().await })));
             let _ = timeout(PATIENCE, looks.changed()).await;
         }
-        // Only the overview asks, so the last findings may be days old, and the page shows no age of them.
+        // Hide old results: only the overview refreshes them, and it does not show their age.
         self.health.borrow().as_ref().filter(|(_, until)| until.elapsed() < LONGEST_PAUSE).map(|(found, _)| Arc::clone(found))
     }
 
     async fn check_health(&self) {
         let began = Instant::now();
         let found: Result<Value> = async { Ok(ottla_tools::internal::health(&self.clients.config(ClientKind::Admin, &[])?).await?) }.await;
-        // The brokers log each denial.
+        // Back off after an authorization failure, because the brokers log each one.
         let pause = if found.as_ref().is_ok_and(ottla_tools::internal::health_was_denied) { LONGEST_PAUSE } else { pause_after(began) };
         self.health.send_replace(Some((Arc::new(found), Instant::now() + pause)));
         self.is_checking.store(false, Ordering::Relaxed);

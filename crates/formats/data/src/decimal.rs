@@ -1,4 +1,4 @@
-//! The bytes of a decimal whose schema has its scale.
+//! Converts decimals to and from bytes. The scale is stored in the schema.
 //!
 //! Source: `Decimal`.
 
@@ -19,8 +19,7 @@ fn scale_of(schema: &Schema) -> Result<i64> {
 
 /// Returns the unscaled value in two's complement.
 ///
-/// Differs: Java refuses a value whose scale is not the schema's. Here it is refused only if the
-/// schema's scale would lose a digit.
+/// Differs: Java rejects any scale but the schema's. This fails only if a digit would be lost.
 pub(crate) fn to_bytes(schema: &Schema, number: &BigDecimal) -> Result<Vec<u8>> {
     let (scale, wanted) = (number.fractional_digit_count(), scale_of(schema)?);
     if scale == wanted {

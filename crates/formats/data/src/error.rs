@@ -11,8 +11,8 @@ pub enum ErrorKind {
     /// `errors.tolerance=all` skips such a record, so an error that would strike every record, such
     /// as a wrong password or a missing table, must not have this kind.
     Data,
-    /// The other system is away or busy. The worker repeats a task's `poll` or `put` until it
-    /// succeeds, so a task that wants to give up returns `Failed`. It repeats a converter's or a
+    /// The other system is unavailable or busy. The worker repeats a task's `poll` or `put` until
+    /// it succeeds, so a task that wants to give up returns `Failed`. It repeats a converter's or a
     /// transform's call for as long as `errors.retry.timeout` allows.
     Retriable,
     /// A setting is wrong.
@@ -54,12 +54,12 @@ impl ConnectError {
         self.kind
     }
 
-    /// Puts what was being done before the message.
+    /// Prefixes the message with the operation that failed.
     pub fn context(self, doing: impl Display) -> ConnectError {
         ConnectError { kind: self.kind, message: format!("{doing}: {}", self.message) }
     }
 
-    /// Returns the name of Java's exception, for a status and for the headers of a dead letter.
+    /// Returns the Java exception class, for the task status and dead-letter record headers.
     pub fn class(&self) -> &'static str {
         match self.kind {
             ErrorKind::Data => "org.apache.kafka.connect.errors.DataException",

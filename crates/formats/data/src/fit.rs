@@ -9,7 +9,7 @@ use crate::error::{ConnectError, Result};
 use crate::schema::{Logical, Schema, Type};
 use crate::value::Value;
 
-/// Returns the class that the value has in Java, which messages name.
+/// Returns the value's Java class name, for error messages.
 pub fn java_class(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -30,7 +30,7 @@ pub fn java_class(value: &Value) -> &'static str {
     }
 }
 
-/// Returns whether the value is of the variant that the schema asks for. It does not look inside.
+/// Returns whether the value's top-level type matches the schema. Nested values are not checked.
 #[inline(always)]
 pub fn has_type(schema: &Schema, value: &Value) -> bool {
     match (value, &schema.ty) {
@@ -52,7 +52,7 @@ pub fn has_type(schema: &Schema, value: &Value) -> bool {
     }
 }
 
-/// Checks a value and all that it holds. `field` is the name of its field, if it has one.
+/// Validates a value recursively. `field` is the name of its field, if it has one.
 pub fn check_fit(schema: &Schema, value: &Value, field: Option<&str>) -> Result<()> {
     match field {
         Some(field) => check(schema, value, format_args!("field: \"{field}\"")),
@@ -75,8 +75,7 @@ fn check(schema: &Schema, value: &Value, place: Arguments<'_>) -> Result<()> {
             check(values, value, format_args!("value of map {place}"))
         }),
         (Value::Struct(given), Type::Struct(fields)) => {
-            // Only the fields are compared, because a struct's default cannot have the schema that
-            // holds it.
+            // Compare only fields: a struct's default cannot have its enclosing schema.
             if !std::ptr::eq(Arc::as_ptr(given.schema()), schema) && given.schema().ty != schema.ty {
                 return Err(ConnectError::data("Struct schemas do not match."));
             }

@@ -13,8 +13,8 @@ use ottla_wire::internal::java::number::{double, float};
 
 use crate::value::Value;
 
-/// Returns a value as Java prints it, but with the milliseconds of its times, unless they are 0. A key
-/// or a name needs this form, because Java's would make all times of a second one.
+/// Formats a value like Java, but includes non-zero milliseconds in times. Keys and names need
+/// this, because Java's format makes all times within one second equal.
 pub fn exact_text(value: &Value) -> String {
     Text { value, has_milliseconds: true }.to_string()
 }

@@ -1,7 +1,7 @@
-//! Values with schemas, as Kafka Connect models them, and their forms in Avro, Protobuf and JSON.
-//! Connect and SQL both read and write their records through this crate.
+//! Kafka Connect's data model (values and schemas) and its conversion to and from Avro, Protobuf
+//! and JSON. Connect and SQL both read and write their records through this crate.
 //!
-//! The bytes of each format belong to `ottla_schema`. This crate maps values onto them.
+//! `ottla_schema` implements the wire formats. This crate maps values onto them.
 //!
 //! The crate `ottla` re-exports the types at this root as `ottla::connect`. The modules have no API:
 //! any release may change them.

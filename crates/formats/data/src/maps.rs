@@ -1,5 +1,5 @@
-//! Gives the entries of a map the unique keys and the order that Java's maps give them. Users see
-//! that order in every file and document that a sink writes from JSON without a schema.
+//! Deduplicates and orders map entries like Java's maps. The order is visible in everything that a
+//! sink writes from schemaless JSON.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::borrow::Cow;
@@ -17,7 +17,7 @@ pub fn capacity_of_copy(len: usize) -> usize {
     if len == 0 { 16 } else { len * 4 / 3 + 1 }
 }
 
-/// Sorts entries from the order of their insertion into that of a `HashMap` of this first capacity.
+/// Sorts entries from insertion order into that of a Java `HashMap` with this initial capacity.
 pub fn sort_as_hash_map(entries: &mut Entries, capacity: usize) {
     let buckets = capacity.max((entries.len() * 4).div_ceil(3)).next_power_of_two();
     entries.sort_by_cached_key(|(key, _)| {
@@ -42,7 +42,7 @@ fn hash(key: &Value) -> u32 {
     }
 }
 
-/// Keeps, for a key that occurs twice, the first place and the last value.
+/// Deduplicates keys. A repeated key keeps its first position and its last value.
 pub fn unique(entries: Entries) -> Entries {
     fn identity(key: &Value) -> (std::mem::Discriminant<Value>, Cow<'_, str>) {
         let text = match key {
@@ -72,7 +72,7 @@ pub fn unique(entries: Entries) -> Entries {
     kept
 }
 
-/// Returns a text that differs for different keys. `Debug` would repeat a struct's whole schema.
+/// Returns a string that uniquely identifies a key. `Debug` would repeat a struct's whole schema.
 fn exact_text(key: &Value) -> String {
     match key {
         Value::Struct(fields) => fields.values().iter().map(exact_text).collect::<Vec<_>>().join(","),

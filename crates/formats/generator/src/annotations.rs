@@ -8,12 +8,12 @@ use ottla_java::json::Json;
 use crate::shape::{Counter, Limit, Multiples, SPAN, Shape, Size, Text, decimal, items, unit_of};
 
 pub(crate) const PROPERTY: &str = "arg.properties";
-/// The digits of a decimal that are made, at most. They fit 64 bits.
+/// The maximum number of generated digits in a decimal. They fit in 64 bits.
 const DECIMAL_DIGITS: i64 = 18;
-/// The places after the point that are made for a decimal without a range, at most.
+/// The maximum number of generated decimal places if there is no range.
 const USUAL_PLACES: i64 = 4;
 
-/// The annotations of a type. It notes which ones were asked for, because the others have no effect.
+/// The annotations of a type. Tracks which ones were read, in order to warn about the others.
 pub(crate) struct Annotations<'a> {
     json: Option<&'a Json<'a>>,
     asked: Vec<&'static str>,
@@ -36,7 +36,7 @@ impl<'a> Annotations<'a> {
         self.json.and_then(Json::members).into_iter().flat_map(|members| members.keys()).filter(|name| !self.asked.contains(name))
     }
 
-    /// Returns an annotation that is an object, and has none but these members.
+    /// Returns an object-valued annotation. Fails if it has members other than `known`.
     fn object(&mut self, name: &'static str, known: &[&str]) -> Result<Option<&'a Json<'a>>, String> {
         let Some(json) = self.get(name) else { return Ok(None) };
         match json.members().filter(|members| members.keys().all(|key| known.contains(&key))) {
@@ -62,7 +62,7 @@ impl<'a> Annotations<'a> {
         odds.filter(|odds| (0.0..=1.0).contains(odds)).map(Shape::Boolean).ok_or_else(|| "odds must be a number from 0 to 1".to_owned())
     }
 
-    /// `bounds` are those of an integer's type, and `usual` are its values without an annotation.
+    /// `bounds` is the range of the integer type, and `usual` the default range.
     pub(crate) fn integer(&mut self, bounds: (i64, i64), usual: (i64, i64)) -> Result<Shape, String> {
         match self.counter(Some(bounds))? {
             Some(counter) => Ok(Shape::Counter(Box::new(counter))),
@@ -70,7 +70,7 @@ impl<'a> Annotations<'a> {
         }
     }
 
-    /// A decimal with more digits than are made gets zeros at its end, so that it spans its range.
+    /// A decimal beyond `DECIMAL_DIGITS` is padded with zeros, so that it spans its range.
     pub(crate) fn decimal(&mut self, precision: i64, scale: i64) -> Result<Shape, String> {
         let whole = precision - scale;
         let before_point = |end: Option<BigDecimal>| match end {
@@ -131,14 +131,14 @@ impl<'a> Annotations<'a> {
         if step.is_zero() || restart.as_ref().is_some_and(|restart| *restart == start || falls != step.is_negative()) {
             return Err("the step of the iteration must lead from its start to its restart".to_owned());
         }
-        // Without a restart, an integer begins again where its type ends.
+        // Without `restart`, an integer wraps around at the limit of its type.
         let end =
             bounds.map(|(min, max)| if step.is_negative() { BigDecimal::from(i128::from(min) - 1) } else { (i128::from(max) + 1).into() });
         let initial = member("initial")?.unwrap_or_else(|| start.clone());
         Ok(Some(Counter { start, initial, step, restart: restart.or(end), affixes: None }))
     }
 
-    /// `usual` are the expression and the length of a string without annotations.
+    /// `usual` is the default regex and length, for a string without annotations.
     pub(crate) fn string(&mut self, usual: (&str, Option<Size>)) -> Result<Shape, String> {
         let affixes = [self.text("prefix")?, self.text("suffix")?].map(|affix| affix.unwrap_or_default().to_owned());
         if let Some(counter) = self.counter(Some((i64::MIN, i64::MAX)))? {
@@ -179,7 +179,7 @@ fn number(object: &Json<'_>, name: &str) -> Result<Option<BigDecimal>, String> {
     given.map(|json| decimal(json).ok_or_else(|| format!("{name} must be a number"))).transpose()
 }
 
-/// Returns whether an expression has `<MIN-MAX>`, which the original replaces with a number.
+/// Returns whether a regex has `<MIN-MAX>`, which Confluent's generator replaces with a number.
 fn has_interval(regex: &str) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let mut insides = regex.split('<').skip(1).filter_map(|rest| rest.split_once('>')?.0.split_once('-'));
@@ -187,5 +187,5 @@ fn has_interval(regex: &str) -> bool {
 }
 
 fn empty_range() -> String {
-    "the range has no value of the type; its min must be below its max, which is left out".to_owned()
+    "the range has no value of the type; its min must be below its max, which is exclusive".to_owned()
 }

@@ -1,4 +1,4 @@
-//! Finds the shapes of an Avro schema.
+//! Compiles an Avro schema into value templates (`Shape`).
 //!
 //! Differs from avro-random-generator: a value without annotations is one that people can read, and
 //! is valid for its logical type. An annotation without effect gets a warning.
@@ -14,7 +14,7 @@ use crate::Unions;
 use crate::annotations::{Annotations, PROPERTY};
 use crate::shape::{DAY_SECONDS, Id, LETTERS, Member, SPAN, Shape, Shapes, Size, USUAL_TIMES, UUID, items};
 
-/// The most places of a decimal that the codec takes as a number.
+/// The maximum decimal scale that the codec accepts as a number.
 const MAX_SCALE: i64 = ottla_schema::limits::AVRO_DIGITS as i64;
 
 pub(crate) fn shapes(types: &Types, text: &str, unions: Unions) -> Result<Shapes, String> {
@@ -32,7 +32,7 @@ fn place(field: Option<&str>) -> String {
     field.map_or_else(|| "the top of the schema".to_owned(), |name| format!("field {}", excerpt_of(name, 80)))
 }
 
-/// Warns of annotations that stand beside a field's type, where the original ignores them too.
+/// Warns about annotations on a field instead of its type. Confluent ignores them too.
 fn warn_of_annotated_fields(text: &str, warnings: &mut Vec<String>) {
     let Ok(mut schema) = json::read(text, Dialect::STANDARD) else { return };
     schema.edit(&mut |json| {
@@ -47,7 +47,7 @@ struct Reader<'a> {
     unions: Unions,
     shapes: Shapes,
     known: HashMap<TypeId, Id>,
-    /// The types whose shapes are only reserved, each with the field in which it was first met.
+    /// The types still to be compiled, each with its reserved id and the field that first used it.
     waiting: Vec<(TypeId, Id, Option<&'a str>)>,
 }
 
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
             return if is_number { Ok(text) } else { Err("the options of a decimal must be numbers".to_owned()) };
         }
         let (written, _) = write_default(self.types, type_id, option, 0, &mut Vec::new());
-        written.map_err(|_| format!("the option {} is no value of the type {}", excerpt_of(&text, 80), node.full_name()))?;
+        written.map_err(|_| format!("the option {} is not a value of the type {}", excerpt_of(&text, 80), node.full_name()))?;
         Ok(text)
     }
 

@@ -1,7 +1,7 @@
-//! Finds the shapes of a JSON Schema.
+//! Compiles a JSON Schema into value templates (`Shape`).
 //!
-//! It follows the keywords that say what to make. Those that only forbid, such as `not` and
-//! `uniqueItems`, are left to the validator, which has the generator try again.
+//! Keywords that only exclude values, such as `not` and `uniqueItems`, are left to the validator:
+//! the generator retries until a record passes.
 
 use std::collections::HashMap;
 
@@ -12,10 +12,10 @@ use ottla_schema::{Dependency, excerpt_of};
 
 use crate::shape::{Id, LETTERS, Limit, Member, Multiples, Shape, Shapes, Size, Text, USUAL_TIMES, UUID, decimal, items, unit_of};
 
-/// The subschemas that are looked at. Alternatives multiply them.
+/// The maximum number of subschemas to visit. Alternatives multiply them.
 const STEPS: usize = 500_000;
 
-/// A keyword that shows the type of a schema which states none.
+/// Keywords that imply a type if the schema has no `type`.
 const TYPE_HINTS: [(&str, &str); 7] = [
     ("properties", "object"),
     ("required", "object"),
@@ -76,7 +76,7 @@ impl<'a> Place<'a> {
 /// The subschemas that all apply to one value.
 struct All<'a> {
     parts: Vec<Place<'a>>,
-    /// The addresses of the lists of alternatives of which one is among the parts already.
+    /// The addresses of the `oneOf` and `anyOf` lists whose chosen branch is already in `parts`.
     decided: Vec<usize>,
 }
 
@@ -105,7 +105,7 @@ impl<'a> All<'a> {
         types
     }
 
-    /// Returns the sizes that are allowed and closest to the usual ones.
+    /// Returns the allowed size range that is closest to the default range.
     fn size(&self, [min, max]: [&'static str; 2], usual: Size) -> Size {
         let count = |place: Place<'_>| usize::try_from(place.json.as_long()?).ok();
         let least = self.each(min).filter_map(count).max().unwrap_or(0);
@@ -114,7 +114,7 @@ impl<'a> All<'a> {
         Size { min: if max < usual.max { least.max(1).min(max) } else { usual.min.max(least) }, max, least }
     }
 
-    /// Returns one side's limits. In draft 4, the second keyword is a flag for the first.
+    /// Returns the lower or upper bounds. In draft 4, `exclusive` is a boolean modifier.
     fn limits(&self, [inclusive, exclusive]: [&str; 2]) -> Vec<Limit> {
         let of_part = |part: &Place<'_>| {
             let limit = |keyword: &str, is_exclusive| decimal(&part.json[keyword]).map(|value| Limit { value, is_exclusive });
@@ -144,7 +144,7 @@ impl<'a> All<'a> {
             (Some(regex), _) => {
                 let most = self.each("maxLength").filter_map(|it| usize::try_from(it.json.as_long()?).ok()).min();
                 let text = Text::new(regex, None)?;
-                // Near the usual length if the expression has such matches, and else any that fits.
+                // Prefer the default length, and fall back to any allowed length.
                 let lengths = [size, Size::between(size.least, most.unwrap_or(usize::MAX))];
                 let is_limited = most.is_some() || size.least > 0;
                 let length = lengths.into_iter().find(|it| is_limited && text.pattern.may_have(it.min, it.max));
@@ -159,14 +159,14 @@ impl<'a> All<'a> {
 struct Reader<'a> {
     others: &'a [(&'a str, Json<'a>)],
     shapes: Shapes,
-    /// The shape for the addresses of some parts and of their decided alternatives.
+    /// Caches shapes by the addresses of their subschemas and resolved alternatives.
     known: HashMap<(Vec<usize>, Vec<usize>), Id>,
     waiting: Vec<(Id, All<'a>)>,
     steps: usize,
 }
 
 impl<'a> Reader<'a> {
-    /// Returns the shape of a value to which these subschemas apply, and those that they name.
+    /// Returns the shape of a value that matches these subschemas and those that they reference.
     fn id_of(&mut self, mut unseen: Vec<Place<'a>>, decided: Vec<usize>) -> Result<Id, String> {
         let mut parts = IndexMap::new();
         unseen.reverse();
@@ -221,7 +221,7 @@ impl<'a> Reader<'a> {
         if typed.len() > 1 {
             return Ok(Shape::OneOf(typed.into_iter().map(|shape| self.shapes.add(shape)).collect()));
         }
-        // Where no value can fit, the validator names the place.
+        // If no value can match, the validator reports the location.
         Ok(typed.pop().unwrap_or_else(Shape::null))
     }
 

@@ -26,18 +26,16 @@ use self::samples::Texts;
 use self::shape::Shapes;
 use self::writer::Writer;
 
-/// How many records are tried until one passes the keywords of a JSON Schema that no shape follows.
+/// The maximum number of attempts to generate a record that passes JSON Schema validation.
 const ATTEMPTS: usize = 200;
-/// How many imitations of samples must fit a schema, or else their texts are not varied.
+/// The number of trial records that must match the schema before sample strings are randomized.
 const TRIALS: usize = 20;
 
-/// How the value of an Avro union is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unions {
     /// As the value alone, for a topic of plain JSON.
     Bare,
-    /// With the name of its branch if there are several, because an encoder would take the first
-    /// that fits.
+    /// Tagged with the branch name if there are several, or an encoder would pick the first match.
     Named,
 }
 
@@ -50,7 +48,7 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// Follows an Avro schema with its `arg.properties`, or a JSON Schema.
+    /// Creates a generator from an Avro schema with `arg.properties`, or from a JSON Schema.
     pub fn of_schema(schema: &dyn Schema, dependencies: &[Dependency], unions: Unions) -> Result<Generator, String> {
         if let Some(types) = ottla_schema::avro::types_of(schema) {
             return Generator::new(avro::shapes(types, schema.canonical(), unions)?, None);
@@ -62,12 +60,12 @@ impl Generator {
         Generator::new(json_schema::shapes(schema.canonical(), dependencies)?, Some(validator))
     }
 
-    /// Imitates the JSON values in a text.
+    /// Creates a generator that imitates the sample JSON values in `text`.
     pub fn of_samples(text: &str) -> Result<Generator, String> {
         Generator::new(samples::shapes(&samples::read(text)?, Texts::Varied)?, None)
     }
 
-    /// Imitates the JSON values in a text, with records that fit the schema of their encoder.
+    /// Like `of_samples`, but the records must also match `schema`.
     pub fn of_samples_within(text: &str, schema: &dyn Schema) -> Result<Generator, String> {
         let samples = samples::read(text)?;
         let mut varied = Generator::new(samples::shapes(&samples, Texts::Varied)?, None)?;
@@ -76,7 +74,7 @@ impl Generator {
         let Some(codec) = codec.ok().filter(|codec| codec.encode(&samples[0].to_string(), &mut Vec::new()).is_ok()) else {
             return Ok(varied);
         };
-        // The symbols of an enum, for one, must stay as they are.
+        // Some strings, such as enum symbols, must not be randomized.
         let mut random = Random::new(0);
         let fits = (0..TRIALS).all(|_| varied.record(&mut random).is_ok_and(|record| codec.encode(&record, &mut Vec::new()).is_ok()));
         Generator::new(if fits { varied.shapes } else { samples::shapes(&samples, Texts::Kept)? }, Some(codec))
@@ -114,7 +112,7 @@ impl Generator {
         Err(format!("none of {ATTEMPTS} random records fits the schema: {refusal}"))
     }
 
-    /// Returns whether records have this field at their top, at least now and then.
+    /// Returns whether records can have this top-level field.
     pub fn has_field(&self, name: &str) -> bool {
         let (mut uses, mut random) = (self.uses.clone(), Random::new(0));
         let mut writer = Writer::new(&self.shapes, &mut uses, &mut random);
@@ -122,7 +120,7 @@ impl Generator {
     }
 }
 
-/// Returns a field at the top of a record.
+/// Returns a top-level field of a record.
 pub fn field<'a>(record: &'a str, name: &str) -> Option<Json<'a>> {
     json::read(record, Dialect::STANDARD).ok()?.get(name).cloned()
 }

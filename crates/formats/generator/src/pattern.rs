@@ -1,22 +1,21 @@
-//! Makes texts that match a regular expression.
+//! Generates strings that match a regular expression.
 
 use ottla_schema::excerpt_of;
 use ottla_wire::common::random::Random;
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look};
 
-/// The length of a text that has no limit.
 pub(crate) const UNLIMITED: usize = usize::MAX;
 /// How often `*` and `+` repeat beyond their minimum, unless a length is asked for.
 const EXTRA_REPEATS: usize = 8;
-/// The parser takes several kilobytes for each class, such as `\w`.
+/// The maximum regex length. The parser needs several kilobytes per class, such as `\w`.
 const MAX_BYTES: usize = 20_000;
-/// A class with more characters than this, such as `.` or `\d`, stands for those of ASCII.
+/// A character class larger than this, such as `.` or `\d`, is restricted to ASCII.
 const LARGE_CLASS: u64 = 256;
 
 pub(crate) struct Pattern {
     part: Part,
-    /// The characters of the shortest and the longest match.
+    /// The lengths of the shortest and the longest match, in characters.
     shortest: usize,
     longest: usize,
 }
@@ -29,11 +28,10 @@ enum Part {
     Choice(Vec<Pattern>),
 }
 
-/// A text that is being made.
 pub(crate) struct Draft<'a> {
     pub(crate) text: String,
     pub(crate) random: &'a mut Random,
-    /// The work that is left. A short expression can ask for any amount.
+    /// The remaining work budget. Even a short regex can need unbounded work.
     pub(crate) steps: &'a mut usize,
 }
 
@@ -44,7 +42,7 @@ impl Pattern {
             return Err(unsupported(&format!("it has more than {MAX_BYTES} bytes")));
         }
         let hir = ParserBuilder::new().nest_limit(50).build().parse(regex).map_err(|error| {
-            // The lines before the last one draw the place.
+            // Only the last line has the reason. The others point at the error's position.
             unsupported(error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: "))
         })?;
         Pattern::of(&hir).map_err(unsupported)
@@ -91,7 +89,7 @@ impl Pattern {
         Pattern { part: Part::Literal(text.to_owned()), shortest: length, longest: length }
     }
 
-    /// Returns whether the lengths of its matches reach into this range.
+    /// Returns whether the range of match lengths overlaps `min..=max`.
     pub(crate) fn may_have(&self, min: usize, max: usize) -> bool {
         self.shortest <= max && self.longest >= min
     }
@@ -116,7 +114,7 @@ impl Pattern {
                 suited.unwrap_or(&parts[first]).write(min, max, draft)
             }
             Part::Sequence(parts) => {
-                // These sums are wide, so that an unlimited part can be taken out of them again.
+                // Sum in `u128`, so that an unlimited length can be subtracted again.
                 let mut rest: (u128, u128) =
                     parts.iter().fold((0, 0), |sums, part| (sums.0 + part.shortest as u128, sums.1 + part.longest as u128));
                 parts.iter().try_fold(0, |written, part| {
@@ -140,8 +138,8 @@ impl Pattern {
         }
     }
 
-    /// Appends a match after `written` characters, so that the parts with the lengths of `rest` can
-    /// still bring the whole to its `wanted` length. Returns the length so far.
+    /// Appends a match after `written` characters, sized so that the remaining parts (length range
+    /// `rest`) can still reach the `wanted` total. Returns the length so far.
     fn write_between(&self, written: usize, rest: (usize, usize), wanted: (usize, usize), draft: &mut Draft<'_>) -> Option<usize> {
         let min = wanted.0.saturating_sub(written).saturating_sub(rest.1);
         let max = if wanted.1 == UNLIMITED { UNLIMITED } else { wanted.1.saturating_sub(written).saturating_sub(rest.0) };
@@ -169,7 +167,7 @@ fn character(class: &ClassUnicode, random: &mut Random) -> char {
     for range in class.iter() {
         match position.checked_sub(range.len() as u64) {
             Some(further) => position = further,
-            // A range can span the surrogates, which are no characters.
+            // A range can span the surrogates, which are not valid characters.
             None => return char::from_u32(u32::from(range.start()) + position as u32).unwrap_or(range.start()),
         }
     }

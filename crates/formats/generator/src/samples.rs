@@ -1,4 +1,4 @@
-//! Finds the shapes of sample records. `docs/tools/generate.md` states the rules.
+//! Infers value templates from sample records. `docs/tools/generate.md` states the rules.
 
 use bigdecimal::{BigDecimal, Signed, Zero};
 use indexmap::{IndexMap, IndexSet};
@@ -9,10 +9,9 @@ use ottla_java::json::{Dialect, Json, Parser};
 use crate::shape::{DAY_SECONDS, Id, Limit, Member, Multiples, Shape, Shapes, Size, Text, UUID, decimal, items, unit_of};
 
 const DIALECT: Dialect = Dialect { max_depth: 64, ..Dialect::STANDARD };
-/// A lone number from here on may be a time since the epoch, so it varies only a little.
+/// A single sample this large may be an epoch timestamp, so it is varied only slightly.
 const LARGE_NUMBER: i64 = 1_000_000_000;
 
-/// Whether the texts of the samples are changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Texts {
     Varied,
@@ -38,7 +37,7 @@ pub(crate) fn shapes(samples: &[Json<'_>], texts: Texts) -> Result<Shapes, Strin
     Ok(shapes)
 }
 
-/// Adds the shape of the values that the samples have at one place.
+/// Adds the shape inferred from the sample values at one JSON path.
 fn add(values: &[&Json<'_>], texts: Texts, shapes: &mut Shapes) -> Result<Id, String> {
     let id = shapes.reserve();
     let mut kinds: IndexMap<_, Vec<_>> = IndexMap::new();
@@ -46,7 +45,7 @@ fn add(values: &[&Json<'_>], texts: Texts, shapes: &mut Shapes) -> Result<Id, St
         kinds.entry(std::mem::discriminant(*value)).or_default().push(*value);
     }
     let shape = if kinds.len() > 1 {
-        // Each kind comes as often as in the samples.
+        // Each JSON type keeps the frequency that it has in the samples.
         let mut branches = Vec::new();
         for alike in kinds.values() {
             branches.extend(std::iter::repeat_n(add(alike, texts, shapes)?, alike.len()));
@@ -77,7 +76,7 @@ fn numbers(values: &[&Json<'_>]) -> Option<Shape> {
     let (min, max) = (numbers.iter().min()?.clone(), numbers.iter().max()?.clone());
     let (min, max) = match &numbers[..] {
         [lone] if lone.abs() >= LARGE_NUMBER => {
-            // A reader may keep it in 32 bits.
+            // A consumer may store the number in 32 bits.
             let (grown, largest_int) = (max + lone.abs() * unit_of(3), BigDecimal::from(i32::MAX));
             (min, if *lone <= largest_int { grown.min(largest_int) } else { grown })
         }
@@ -92,7 +91,7 @@ fn numbers(values: &[&Json<'_>]) -> Option<Shape> {
 
 fn strings(values: &[&Json<'_>], shapes: &mut Shapes) -> Result<Shape, String> {
     let texts: IndexSet<&str> = values.iter().filter_map(|value| value.as_str()).collect();
-    // A text that comes twice is one of a few, such as a status.
+    // Repeated strings indicate an enumeration, such as a status.
     if texts.len() < values.len() {
         return Ok(as_they_are(values));
     }
@@ -108,7 +107,7 @@ fn strings(values: &[&Json<'_>], shapes: &mut Shapes) -> Result<Shape, String> {
     Ok(Shape::OneOf(branches))
 }
 
-/// Returns the 30 days from the date with which a text begins, in the same format.
+/// If the string starts with a date, generates times in the next 30 days in the same format.
 fn moment(text: &str) -> Option<Shape> {
     let (date, rest) = text.split_at_checked("2024-01-31".len()).filter(|(date, _)| date.matches('-').count() == 2)?;
     let from = date.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp().as_second();
@@ -125,8 +124,7 @@ fn is_uuid(text: &str) -> bool {
     text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
 }
 
-/// Returns the text with other digits in its last number. It stays if it seems to be part of an
-/// address, a time or a date, in which not every number is valid.
+/// Randomizes the last number in a string, unless it seems to be part of an address, time or date.
 fn with_any_last_number(text: &str) -> Result<Shape, String> {
     let (with_number, after) = text.split_at(text.trim_end_matches(|c: char| !c.is_ascii_digit()).len());
     let (before, number) = with_number.split_at(with_number.trim_end_matches(|c: char| c.is_ascii_digit()).len());

@@ -1,4 +1,4 @@
-//! What a value may look like, whichever schema or sample has said so.
+//! Templates for random values (`Shape`), compiled from a schema or from samples.
 
 use std::ops::Index;
 
@@ -33,11 +33,11 @@ pub(crate) enum Shape {
         max: f64,
         is_float: bool,
     },
-    /// This value first, and then the other one in turn.
+    /// Alternating booleans, starting with this one.
     Alternating(bool),
     Counter(Box<Counter>),
     Text(Box<Text>),
-    /// A time between two seconds, in a format of `strftime`.
+    /// A time within a range of epoch seconds, in a `strftime` format.
     Moment {
         between: (i64, i64),
         format: String,
@@ -79,7 +79,6 @@ pub(crate) struct Multiples {
     pub(crate) max: i64,
 }
 
-/// An end of a range of numbers.
 pub(crate) struct Limit {
     pub(crate) value: BigDecimal,
     pub(crate) is_exclusive: bool,
@@ -109,7 +108,7 @@ pub(crate) struct Counter {
     pub(crate) initial: BigDecimal,
     pub(crate) step: BigDecimal,
     pub(crate) restart: Option<BigDecimal>,
-    /// If the number is written as a string, the texts before and after it.
+    /// The prefix and suffix, if the number is written as a string.
     pub(crate) affixes: Option<[String; 2]>,
 }
 
@@ -128,7 +127,7 @@ impl Counter {
 
 pub(crate) struct Text {
     pub(crate) pattern: Pattern,
-    /// The characters without the affixes.
+    /// The length in characters, without prefix and suffix.
     pub(crate) length: Option<Size>,
     pub(crate) affixes: [String; 2],
 }
@@ -144,7 +143,7 @@ impl Text {
 pub(crate) struct Size {
     pub(crate) min: usize,
     pub(crate) max: usize,
-    /// The fewest that are allowed. A recursive value gets so many when it has to end.
+    /// The hard minimum, used to terminate a recursive value.
     pub(crate) least: usize,
 }
 
@@ -203,7 +202,7 @@ pub(crate) fn decimal(json: &Json<'_>) -> Option<BigDecimal> {
     is_number.then(|| ottla_java::decimal::parse_within(&json.to_string(), MAX_DIGITS, MAX_DIGITS as u64))?
 }
 
-/// Returns the unit of the numbers with so many places after the point.
+/// Returns 10 to the power of `-places`.
 pub(crate) fn unit_of(places: i64) -> BigDecimal {
     BigDecimal::new(1.into(), places)
 }

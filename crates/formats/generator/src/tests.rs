@@ -1,4 +1,4 @@
-//! Holds many seeded records against their schemas, annotations and samples.
+//! Checks many seeded records against their schemas, annotations and samples.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ fn records(generator: &mut Generator, count: usize) -> Vec<Value> {
     (0..count).map(|_| serde_json::from_str(&generator.record(&mut random).expect("a record")).expect("JSON")).collect()
 }
 
-/// Returns records of an Avro schema, after the codec has taken each.
+/// Generates records for an Avro schema and checks that each one encodes.
 fn avro(text: &str, count: usize) -> Vec<Value> {
     let schema = ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::Stored).expect("a schema");
     let codec = schema.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).expect("a codec");
@@ -132,7 +132,7 @@ fn a_wrong_annotation_is_refused_and_an_idle_one_is_named() {
     for (schema, reason) in [
         (annotated("int", json!({"range": {"min": 2, "max": 2}})), "the range has no value"),
         (annotated("int", json!({"range": {"mn": 2}})), "some of min, max"),
-        (annotated("int", json!({"options": ["a"]})), "is no value of the type int"),
+        (annotated("int", json!({"options": ["a"]})), "is not a value of the type int"),
         (annotated("int", json!({"options": {"file": "a", "encoding": "json"}})), "from a file"),
         (annotated("int", json!({"iteration": {"start": 1, "step": 0}})), "must lead"),
         (annotated("int", json!({"iteration": {"start": 1, "step": -1, "restart": 5}})), "must lead"),

@@ -10,7 +10,7 @@ use ottla_wire::common::random::Random;
 use crate::pattern::{Draft, UNLIMITED};
 use crate::shape::{Id, Member, Multiples, ROOT, Shape, Shapes, Size, Text};
 
-/// The work for one record, of which a step is about one byte.
+/// The work budget for one record. One step is about one byte.
 const STEPS: usize = 16 << 20;
 /// Below this depth a value is made as small as it may be, so that a recursive one ends.
 const DEEP: usize = 12;
@@ -23,7 +23,7 @@ pub(crate) struct Writer<'a> {
     uses: &'a mut [u64],
     random: &'a mut Random,
     out: Vec<u8>,
-    /// The work that is left, which all attempts at a record share.
+    /// The remaining work budget, shared by all attempts at a record.
     steps: usize,
 }
 
@@ -89,7 +89,7 @@ impl<'a> Writer<'a> {
                 return self.value(*branch, inner);
             }
         }
-        // A text has paid for its characters already.
+        // A string's characters were already charged to the budget.
         self.spend(if matches!(shapes[id], Shape::Text(_)) { 2 } else { self.out.len() - start })
     }
 
@@ -152,7 +152,7 @@ impl<'a> Writer<'a> {
                 return Ok(());
             }
         }
-        Err(format!("a regular expression gives no text of {min} to {max} characters; allow other lengths"))
+        Err(format!("a regular expression matches no string of {min} to {max} characters; allow other lengths"))
     }
 
     fn list(&mut self, first: &[Id], items: Id, count: usize, depth: usize) -> Result<(), String> {

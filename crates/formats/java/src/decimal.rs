@@ -1,7 +1,7 @@
-//! Decimals as Java's `BigDecimal` has them, within limits that keep arithmetic on them quick.
+//! Java-compatible `BigDecimal` operations, with limits that keep the arithmetic fast.
 //!
 //! The type's own `digits` and `with_scale_round` equal `precision` and `setScale`. Its `parse` and
-//! its texts do not equal Java's, so use those of this module.
+//! its formatting differ from Java's, so use those of this module.
 
 pub use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::{BigInt, Sign};
@@ -9,7 +9,7 @@ use bigdecimal::{ToPrimitive, Zero};
 
 use crate::string::digit;
 
-/// The most digits that PostgreSQL has after the point.
+/// The maximum scale, which is PostgreSQL's limit.
 pub const MAX_SCALE: u64 = 16_383;
 /// Jackson's limit for the characters of a number.
 pub const MAX_TEXT: usize = 1000;
@@ -56,13 +56,13 @@ pub fn whole_digits(number: &BigDecimal) -> i64 {
 }
 
 /// Returns the same number with another scale, unless that would round it, as `setScale` does
-/// without a mode. The cost is that of the result's digits, so check [`whole_digits`] of a
-/// stranger's number.
+/// without a mode. The cost is that of the result's digits, so check [`whole_digits`] of untrusted
+/// input.
 pub fn set_scale(number: &BigDecimal, scale: i64) -> Option<BigDecimal> {
     if scale >= number.fractional_digit_count() || number.is_zero() {
         return Some(number.with_scale(scale));
     }
-    // A number whose digits would all be cut off needs no arithmetic to be refused.
+    // Fail without arithmetic if all digits would be truncated.
     (whole_digits(number).saturating_add(scale) > 0).then(|| number.with_scale(scale)).filter(|scaled| scaled == number)
 }
 

@@ -24,8 +24,7 @@ pub fn double_text(value: f64) -> String {
     format!("{}{first}.{}E{exponent}", if value < 0.0 { "-" } else { "" }, if rest.is_empty() { "0" } else { rest })
 }
 
-/// The places of the shortest text, if the number lies just between two such texts. Java takes the
-/// even one.
+/// Returns the decimal places if two shortest representations tie. Java rounds to even.
 fn places_of_tie(value: f64) -> Option<usize> {
     let bits = value.abs().to_bits();
     // A fraction has as many decimal places as binary ones, and the last is a 5.
@@ -37,13 +36,12 @@ fn places_of_tie(value: f64) -> Option<usize> {
 fn digits(value: f64) -> (String, i32) {
     let (stored, biased) = (value.to_bits() & ((1 << FRACTION_BITS) - 1), (value.to_bits() >> FRACTION_BITS) as i32);
     let mantissa = if biased == 0 { stored } else { stored | 1 << FRACTION_BITS };
-    // The number is `mantissa` steps of two to the power of `step`, and its highest bit has the
-    // power `top`.
+    // The value is `mantissa * 2^step`, and its highest bit is `2^top`.
     let step = biased.max(1) - 1075;
     let top = step + mantissa.ilog2() as i32;
     let with_point = |whole: u128, last: i32| (whole.to_string(), last + whole.ilog10() as i32);
     if value.fract() == 0.0 && top <= 62 {
-        // Java drops the digits that lie within a quarter of a step.
+        // Java drops the digits below a quarter ULP.
         let dropped = if step > 2 { (1u64 << (step - 2)).ilog10() } else { 0 };
         let unit = 10u128.pow(dropped);
         return with_point((value as u128 + unit / 2) / unit, dropped as i32);
@@ -51,13 +49,13 @@ fn digits(value: f64) -> (String, i32) {
     let leading = mantissa as f64 / (1u64 << mantissa.ilog2()) as f64;
     #[allow(clippy::approx_constant, reason = "the digits must be Java's, so its rounded constants are too")]
     let estimate = ((leading - 1.5) * 0.289_529_654 + 0.176_091_259 + f64::from(top) * 0.301_029_995_663_981).floor() as i32;
-    // All three count in quarters of a step: what is left of the number, a unit of the next digit,
-    // and how far a text may be off. At a power of two Java takes the narrower side for both.
+    // The remainder, the next digit's unit and the error margin are all in quarter ULPs. At a power
+    // of two, Java uses the narrower margin on both sides.
     let power = |base: u8, exponent: i32| BigUint::from(base).pow(exponent.max(0) as u32);
     let quarter = power(2, step - 2) * power(10, -estimate);
     let (mut rest, unit) = (&quarter * mantissa * 4u8, power(2, 2 - step) * power(10, estimate));
     let mut margin = quarter * if mantissa.is_power_of_two() { 1u8 } else { 2 };
-    // Where its numbers fit 64 bits, Java does not take a text that lies just on the margin.
+    // In its 64-bit code path, Java excludes a result that is exactly on the margin.
     let common = [&rest, &unit, &margin].iter().filter_map(|number| number.trailing_zeros()).min().unwrap_or(0);
     let is_narrow = rest.bits().max((&unit * 10u8).bits()) < 63 + common;
     let (mut whole, mut last) = (0u128, estimate + 1);

@@ -1,7 +1,6 @@
-//! What formats, tools and services must do exactly as Java does: JSON as Jackson has it, the
-//! patterns of dates, and decimals.
+//! Java-compatible JSON (as in Jackson), date patterns, decimals and strings.
 //!
-//! Regular expressions, hashes and the texts of floats are in `ottla_wire::internal::java`, because
+//! Regular expressions, hashes and float formatting are in `ottla_wire::internal::java`, because
 //! the broker and the client need them too. They need nothing from here, so they do not compile it.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.

@@ -1,5 +1,4 @@
-//! Strings as Java has them: counted and ordered in UTF-16 units, and with the digits of every
-//! script.
+//! Java string semantics: length and order in UTF-16 units, and Unicode digits.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -9,8 +8,7 @@ pub fn length(text: &str) -> usize {
     if text.is_ascii() { text.len() } else { text.chars().map(char::len_utf16).sum() }
 }
 
-/// Returns the units from `start` to `end`. Half of a character becomes `?`, as it does when Java
-/// writes it.
+/// Returns the UTF-16 units `start..end`. A split surrogate pair becomes `?`, as Java writes it.
 pub fn substring(text: &str, start: usize, end: usize) -> Cow<'_, str> {
     if text.is_ascii() {
         return text.get(start..end.min(text.len())).unwrap_or("").into();

@@ -1,5 +1,4 @@
-//! The levels of compatibility: which earlier versions a new one is held against, and in which
-//! direction.
+//! Compatibility levels: which earlier versions a new schema is checked against, and how.
 
 /// How strictly JSON Schemas are compared. The other formats have one set of rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -9,7 +8,7 @@ pub enum Policy {
     Lenient,
 }
 
-/// What a subject asks of a new version.
+/// A subject's compatibility level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
     None,

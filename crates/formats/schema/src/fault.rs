@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-/// An error on its way out of a record. It collects its place as it goes, so success pays nothing.
+/// A record error. Its field path is added as it propagates, so the success path costs nothing.
 pub struct Fault(pub(crate) Box<FaultDetail>);
 
 pub(crate) struct FaultDetail {
     pub(crate) reason: String,
-    /// From the inside out.
+    /// The path segments, innermost first.
     pub(crate) steps: Vec<String>,
 }
 
@@ -30,7 +30,7 @@ impl Fault {
     }
 }
 
-/// It leaves out the outermost type, for a caller that names the place itself.
+/// Omits the root type, for callers that add the location themselves.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.steps.iter().rev().try_for_each(|step| write!(f, "{}: ", step.trim_start_matches('.')))?;

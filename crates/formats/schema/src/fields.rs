@@ -1,11 +1,11 @@
 //! The fields of the JSON objects in a registry's requests, responses and records. Clients rely on
-//! Confluent's leniency: it takes `"1"` for a number, `1` for a text, and `null` for nothing.
+//! Confluent's leniency: `"1"` is a valid number, `1` a valid string, and `null` means absent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-/// Returns an object without those fields that are null, an empty text or an empty list.
+/// Builds an object, omitting nulls, empty strings and empty lists.
 pub fn object(fields: Vec<(&str, Value)>) -> Value {
     let is_empty = |value: &Value| value.is_null() || value.as_str() == Some("") || value.as_array().is_some_and(Vec::is_empty);
     Value::Object(fields.into_iter().filter(|(_, value)| !is_empty(value)).map(|(name, value)| (name.to_owned(), value)).collect())

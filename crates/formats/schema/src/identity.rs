@@ -102,7 +102,7 @@ impl Reference {
         })
     }
 
-    /// Reads as a client does, which wants all three fields with their own types.
+    /// Parses strictly, as a client does: all three fields are required, without type coercion.
     pub fn from_exact_json(json: &Value) -> Option<Reference> {
         let text = |field: &str| json[field].as_str().map(str::to_owned);
         Some(Reference { name: text("name")?, subject: text("subject")?, version: json["version"].as_i64()?.try_into().ok()? })
@@ -113,7 +113,7 @@ impl Reference {
     }
 }
 
-/// What users say about a schema.
+/// User-defined schema metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
     /// The tags of each path of fields.
@@ -138,7 +138,7 @@ impl Metadata {
         object(vec![("tags", tags), ("properties", properties), ("sensitive", json!(self.sensitive))])
     }
 
-    /// Returns the entries of both, and those of `newer` where both have one.
+    /// Merges the entries. `newer` wins on conflict.
     pub fn merge(mut self, newer: Metadata) -> Metadata {
         self.tags.extend(newer.tags);
         self.properties.extend(newer.properties);
@@ -193,7 +193,6 @@ impl RuleSet {
         self
     }
 
-    /// Removes the rules with these names.
     pub fn remove(&mut self, names: &BTreeSet<String>) {
         self.phases.iter_mut().for_each(|rules| rules.retain(|rule| !names.contains(&rule.name)));
     }
@@ -202,7 +201,7 @@ impl RuleSet {
         self.rules().any(|rule| rule.rule_type == rule_type)
     }
 
-    /// Returns why a registry refuses these rules, in Confluent's words.
+    /// Validates the rules, with Confluent's error messages.
     pub fn validate(&self) -> Result<(), String> {
         let mut names = BTreeSet::new();
         for (rules, (_, phase, modes)) in self.phases.iter().zip(PHASES) {
@@ -224,7 +223,7 @@ impl RuleSet {
     }
 }
 
-/// A text that is absent is empty here, because a registry stores neither.
+/// A data contract rule. Absent and empty strings are equivalent: a registry stores neither.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rule {
     name: String,

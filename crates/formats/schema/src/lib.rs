@@ -1,11 +1,10 @@
-//! Avro, Protobuf and JSON Schema as a Schema Registry treats them: their canonical texts, the
-//! rules of compatibility, and records as JSON text. [`parse`] is the way in.
+//! Parses Avro, Protobuf and JSON Schema like a Schema Registry, computes canonical texts, checks
+//! compatibility, and converts records to and from JSON. Start with [`parse`].
 //!
 //! Invariant: it opens no socket or file and reads no clock. A `$ref` or an import can only name a
 //! [`Dependency`] that the caller has passed.
 //!
-//! Invariant: schemas and records come from strangers. Whatever exceeds [`limits`] is refused before
-//! it costs time, memory or stack.
+//! Invariant: input is untrusted, and [`limits`] are checked before time, memory or stack is spent.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
@@ -30,8 +29,7 @@ pub use self::model::{
     BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, Incompatibility, NAMES_MARK, Schema, SchemaError, SchemaType, Strictness,
 };
 
-/// Parses a schema. `dependencies` are the schemas that it refers to, directly or not, each after
-/// those on which it depends itself.
+/// Parses a schema. `dependencies` are its transitive references, each after its own dependencies.
 pub fn parse(
     schema_type: SchemaType,
     text: &str,

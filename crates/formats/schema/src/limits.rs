@@ -1,28 +1,26 @@
-//! What a schema or a record may cost. `docs/registry/limits.md` states these limits.
+//! Upper limits on the size and cost of schemas and records. See `docs/registry/limits.md`.
 
 use crate::model::{Dependency, SchemaError};
 
-/// The bytes of one schema's text. A broker takes records of 1 MiB by default.
+/// The maximum size of a schema's text. A broker accepts records of 1 MiB by default.
 pub const TEXT_BYTES: usize = 8 << 20;
-/// The bytes of a schema together with all its dependencies.
+/// The maximum size of a schema together with all its dependencies.
 pub const TOTAL_BYTES: usize = 32 << 20;
-/// The schemas to which one schema refers, directly or not.
+/// The maximum number of schemas that one schema references, directly or not.
 pub const DEPENDENCIES: usize = 1_000;
-/// How deep the types of a schema, or the values of a record, nest. At this depth every recursion
-/// fits a stack of 2 MiB, also in a debug build.
+/// The maximum nesting of types and values. It fits a 2 MiB stack, even in a debug build.
 pub const DEPTH: usize = 100;
 /// JSON Schema: the subschemas that a schema reaches, those of its dependencies included.
 pub const JSON_SUBSCHEMAS: usize = 250_000;
 /// JSON Schema: the bytes of a `$ref` or an `$id`, together with its base.
 pub const JSON_URI_BYTES: usize = 2_048;
-/// JSON Schema: the steps of one comparison. A step is about one pair of subschemas or one
-/// difference.
+/// The maximum steps of a JSON Schema comparison: about one per subschema pair or difference.
 pub const JSON_STEPS: usize = 2_000_000;
 /// JSON Schema: the bytes of messages after which a comparison lists no further differences.
 pub const JSON_REPORT_BYTES: usize = 1 << 20;
 /// JSON Schema: how often one match of a pattern may backtrack.
 pub const JSON_BACKTRACKS: usize = 100_000;
-/// JSON Schema: the bytes of JSON that the search for the place of a record's error may copy.
+/// The maximum number of JSON bytes copied to locate a validation error.
 pub const JSON_ERROR_BYTES: usize = 16 << 20;
 /// JSON Schema: the estimated states of all the patterns that a validator compiles.
 pub const JSON_PATTERN_STATES: usize = 5_000_000;
@@ -33,11 +31,10 @@ pub const JSON_VALIDATION_DEPTH: usize = 600;
 /// chain, which here also leads through `contains`. Each validates those after it again to learn
 /// what they evaluated, which can double the time.
 pub const JSON_UNEVALUATED: usize = 12;
-/// JSON Schema: the subschemas and properties on which each of those keywords depends, summed up.
+/// The maximum total of subschemas and properties that `unevaluated` keywords depend on.
 pub(crate) const JSON_EVALUATED: usize = 2_000_000;
 
-/// JSON Schema: returns the steps that the validation of a record of `size` bytes may take. A step
-/// is about one look at a value.
+/// Returns the step budget for validating `size` bytes of JSON. A step is about one value access.
 pub(crate) fn json_validation_steps(size: usize) -> usize {
     size.saturating_mul(200).saturating_add(5_000_000).min(200_000_000)
 }
@@ -66,8 +63,7 @@ pub const fn avro_converted_bytes(size: usize) -> usize {
     size.saturating_mul(256).saturating_add(8 << 20)
 }
 
-/// Avro: returns the fields and items that a record of `size` bytes may have when it is resolved,
-/// or read into Connect's values.
+/// Returns the maximum number of fields and items to decode from an Avro record of `size` bytes.
 pub const fn avro_values(size: usize) -> usize {
     size.saturating_mul(4).saturating_add(1_000_000)
 }

@@ -1,4 +1,4 @@
-//! What the three formats have in common.
+//! The traits and types shared by Avro, Protobuf and JSON Schema.
 
 use std::any::Any;
 use std::fmt;
@@ -8,7 +8,6 @@ use ottla_java::json::SyntaxError;
 
 use crate::compatibility::Policy;
 
-/// The format of a schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum SchemaType {
     #[default]
@@ -29,7 +28,6 @@ impl SchemaType {
         }
     }
 
-    /// Returns the format with exactly this [name](Self::name).
     pub fn from_name(name: &str) -> Option<SchemaType> {
         SchemaType::ALL.into_iter().find(|schema_type| schema_type.name() == name)
     }
@@ -58,7 +56,7 @@ pub enum Strictness {
     New,
 }
 
-/// Why a text is not a valid schema. The message is one line and names the place.
+/// Why a schema is invalid. The message is one line and includes the location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SchemaError {
     #[error("{0}")]
@@ -87,7 +85,7 @@ impl From<SyntaxError> for SchemaError {
 pub struct Incompatibility {
     /// The registry's `errorType`, such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
     pub kind: &'static str,
-    /// The place as people name it, such as `Order.customer.email`.
+    /// The readable field path, such as `Order.customer.email`.
     pub field: String,
     /// The reason in plain words, which call the two schemas "the reader" and "the writer".
     pub reason: String,
@@ -122,7 +120,6 @@ pub trait Schema: Any + fmt::Debug + Send + Sync {
     /// Returns the full name of the record or the first message, or the title.
     fn name(&self) -> Option<String>;
 
-    /// Returns whether the schema has a field of this name at its top level.
     fn has_top_level_field(&self, name: &str) -> bool;
 
     /// Returns why this schema cannot read all that `writer` writes. Both are of one format.
@@ -133,14 +130,12 @@ pub trait Schema: Any + fmt::Debug + Send + Sync {
 }
 
 impl dyn Schema {
-    /// Returns the schema as the type of one format, unless it has another.
     pub(crate) fn downcast<T: Schema>(&self) -> Option<&T> {
         (self as &dyn Any).downcast_ref()
     }
 }
 
-/// With [`CodecOptions::marks_bytes`], the start of a string that stands for bytes. It is a
-/// noncharacter, which no text should have.
+/// The Unicode noncharacter that prefixes byte strings if [`CodecOptions::marks_bytes`] is set.
 pub const BYTES_MARK: char = '\u{fdd0}';
 
 /// With [`CodecOptions::both_field_names`], the noncharacter between a field's names.
@@ -163,19 +158,17 @@ pub struct CodecOptions {
     pub bare_values: bool,
     /// Decoding writes bytes in one way for all formats: [`BYTES_MARK`], and then each as Latin-1.
     pub marks_bytes: bool,
-    /// Protobuf: the full name of the message to encode, and to decode without a path. The default
-    /// is the first one.
+    /// Protobuf: the full name of the message to use without indexes. Defaults to the first.
     pub message: Option<String>,
     /// Protobuf: fields keep their names instead of getting them in camel case.
     pub preserve_field_names: bool,
-    /// Protobuf: a field gets both names by which `encode` takes it. That of JSON comes first, and
-    /// [`NAMES_MARK`] stands between them.
+    /// Protobuf: print each field's JSON name and declared name, separated by [`NAMES_MARK`].
     pub both_field_names: bool,
-    /// JSON Schema: records are held against the schema.
+    /// JSON Schema: validate records.
     pub validate: bool,
 }
 
-/// Why a record does not fit its schema. The message is one line and names the place.
+/// Why a record does not match its schema. The message is one line and includes the location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct CodecError(pub String);
@@ -187,8 +180,7 @@ pub trait Codec: Send + Sync {
     /// and is empty if the record has none.
     fn decode(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError>;
 
-    /// Decodes a record, and returns how many of its fields the JSON lacks because the schema does
-    /// not have them. Only Protobuf passes over such fields, and only plain JSON counts them.
+    /// Decodes a record and returns how many unknown fields it skipped (Protobuf, plain JSON only).
     fn decode_counting(&self, message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, CodecError> {
         self.decode(message_path, bytes, out).map(|()| 0)
     }
@@ -196,7 +188,7 @@ pub trait Codec: Send + Sync {
     /// Appends the record that the JSON text describes to `out`.
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError>;
 
-    /// Checks that the bytes are a record of the schema. `scratch` is any room for that work.
+    /// Checks that the bytes are a valid record. `scratch` is a reusable buffer.
     fn validate(&self, message_path: &[i32], bytes: &[u8], scratch: &mut Vec<u8>) -> Result<(), CodecError> {
         scratch.clear();
         self.decode(message_path, bytes, scratch)
@@ -207,7 +199,7 @@ pub trait Codec: Send + Sync {
         None
     }
 
-    /// Returns what `encode` has to assume because the schema does not say it, as a line for users.
+    /// Returns a warning about what `encode` must assume because the schema is ambiguous.
     fn write_warning(&self) -> Option<String> {
         None
     }

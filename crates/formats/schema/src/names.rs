@@ -2,7 +2,7 @@
 //! `.staging`. With an empty name it stands for the context itself, so "" is the default context.
 
 pub const DEFAULT_CONTEXT: &str = ".";
-/// The context whose config and mode hold for all others.
+/// The context whose config and mode apply to all others.
 pub const GLOBAL_CONTEXT: &str = ".__GLOBAL";
 pub const ANY_CONTEXT: &str = "*";
 
@@ -11,8 +11,7 @@ pub fn split(subject: &str) -> (&str, &str) {
     if is_qualified(subject) { subject[1..].split_once(':').unwrap_or((&subject[1..], "")) } else { (DEFAULT_CONTEXT, subject) }
 }
 
-/// Returns the topic whose ACLs hold for a subject: its name without the context, and without `-key`
-/// or `-value`.
+/// Returns the topic whose ACLs apply to a subject: its name without context, `-key` or `-value`.
 pub fn topic_of(subject: &str) -> &str {
     let name = split(subject).1;
     name.strip_suffix("-value").or(name.strip_suffix("-key")).unwrap_or(name)
@@ -47,16 +46,15 @@ pub fn in_context_of(referrer: &str, subject: &str) -> String {
     if has_context(referrer) && !has_context(subject) { format!(":{}:{subject}", context_of(referrer)) } else { subject.to_owned() }
 }
 
-/// Returns the context for which the segment after `/contexts/` in a URL stands. Its colons and its
-/// dot may be left out. Returns the name without those colons if it has another one.
+/// Parses the URL segment after `/contexts/`, whose enclosing colons and dot are optional. If it
+/// contains another colon, returns the trimmed name as the error.
 pub fn context_in_path(segment: &str) -> Result<String, &str> {
     let name = segment.strip_prefix(':').unwrap_or(segment);
     let name = name.strip_suffix(':').unwrap_or(name);
     if name.contains(':') { Err(name) } else { Ok(format!(".{}", name.strip_prefix('.').unwrap_or(name))) }
 }
 
-/// Returns the `subjectPrefix` for exactly the subjects of a context. The global context has none of
-/// its own, and stands for the whole registry.
+/// Returns the `subjectPrefix` that matches one context, or all of them for the global context.
 pub fn prefix_of_context(context: &str) -> String {
     // Without the last colon, `:.a` would also match the context `:.ab:`.
     format!(":{}:", if context == GLOBAL_CONTEXT { ANY_CONTEXT } else { context })
@@ -70,14 +68,13 @@ pub fn join(context: &str, name: &str) -> String {
     if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
 }
 
-/// Returns the one spelling under which a subject is stored.
+/// Returns the canonical name under which a subject is stored.
 pub fn normalize(subject: &str) -> String {
     let (context, name) = split(subject.trim_start_matches(":.:"));
     join(context, name)
 }
 
-/// Returns the subject that a reference or an alias of `parent` means. It lies in the parent's
-/// context unless it names one other than the default.
+/// Resolves a reference or alias in `parent`'s context, unless it names a non-default context.
 pub fn beside(parent: &str, subject: &str) -> String {
     normalize(&join(if context_of(subject) == DEFAULT_CONTEXT { context_of(parent) } else { DEFAULT_CONTEXT }, subject))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const MAX_ENTRIES: usize = 10_000;
-/// The most bytes of schema text that the entries stand for.
+/// The maximum total size of the cached schemas' texts.
 const MAX_WEIGHT: usize = 64 << 20;
 
 #[derive(Debug)]
@@ -45,8 +45,7 @@ impl<K: Clone + Eq + Hash, V> Cache<K, V> {
         self.entries.get(key).filter(|entry| entry.expires.is_none_or(|expires| Instant::now() < expires)).map(|entry| &entry.value)
     }
 
-    /// Makes room by dropping arbitrary entries. Dropping the oldest ones would miss every time when
-    /// records cycle through a few more schemas than fit.
+    /// Evicts arbitrary entries if full, because oldest-first thrashes on cyclic access.
     pub fn insert(&mut self, key: K, value: V, weight: usize, lifetime: Option<Duration>) {
         self.remove(&key);
         while self.entries.len() >= self.max_entries || self.weight + weight > MAX_WEIGHT {

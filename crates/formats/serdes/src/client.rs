@@ -1,4 +1,4 @@
-//! The client of a registry, as programs see it.
+//! The public Schema Registry client.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,9 @@ impl RegistryClient {
         RegistryClient::from_properties([(URL, urls)])
     }
 
-    /// Takes `schema.registry.url` and the other properties of Confluent's clients for the login,
-    /// TLS and retries. It ignores those of Kafka, so that one file can serve both clients.
+    /// Takes `schema.registry.url` and the other properties of Confluent's clients for
+    /// authentication, TLS and retries. It ignores those of Kafka, so that one file can serve both
+    /// clients.
     pub fn from_properties<K: Into<String>, V: Into<String>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<RegistryClient, SerdesError> {
@@ -28,7 +29,7 @@ impl RegistryClient {
         Ok(RegistryClient(Registry::new(RegistryConfig::new(&registry_properties(all)?)?, None)))
     }
 
-    /// Returns what the user should know about the properties, such as a misspelt name.
+    /// Returns configuration warnings, such as a misspelt property name.
     pub fn warnings(&self) -> &[String] {
         self.0.warnings()
     }

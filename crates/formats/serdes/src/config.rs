@@ -1,7 +1,6 @@
-//! Reads the properties that Confluent's clients take: where the registry is, the login, TLS, and
-//! the patience of the client.
+//! Parses Confluent's registry client properties: URLs, credentials, TLS, timeouts and retries.
 //!
-//! Differs: `basic.auth.user.info` and `bearer.auth.token` count without their
+//! Differs: `basic.auth.user.info` and `bearer.auth.token` apply even without their
 //! `credentials.source`, and the default timeouts are shorter.
 
 use std::collections::BTreeMap;
@@ -32,7 +31,7 @@ const TOKEN: &str = "bearer.auth.token";
 const TOKEN_HEADERS: [(&str, &str); 2] =
     [("bearer.auth.logical.cluster", "target-sr-cluster"), ("bearer.auth.identity.pool.id", "confluent-identity-pool-id")];
 
-/// The properties that count with and without [`PREFIX`].
+/// The properties that are accepted with or without [`PREFIX`].
 const KNOWN: [&str; 14] = [
     BASIC_SOURCE,
     USER_INFO,
@@ -50,12 +49,10 @@ const KNOWN: [&str; 14] = [
     RULES_DISABLED,
 ];
 
-/// Returns whether a property is meant for the client of a registry.
 pub fn is_registry_property(key: &str) -> bool {
     key.starts_with(PREFIX) || is_login_property(key) || KNOWN.contains(&key)
 }
 
-/// Returns whether a property is part of the login.
 pub fn is_login_property(key: &str) -> bool {
     ["basic.auth.", "bearer.auth."].iter().any(|group| bare(key).starts_with(group))
 }
@@ -79,10 +76,9 @@ pub fn registry_properties(mut properties: BTreeMap<String, String>) -> Result<B
     Ok(properties)
 }
 
-/// The valid properties of one client.
 #[derive(Debug)]
 pub struct RegistryConfig {
-    /// Each instance, and the headers of its login, which are marked as sensitive.
+    /// Each instance's URL and authentication headers, which are marked as sensitive.
     pub(crate) instances: Vec<(RegistryUrl, HeaderMap)>,
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) proxy: Option<Proxy>,
@@ -91,9 +87,9 @@ pub struct RegistryConfig {
     pub(crate) first_wait: Duration,
     pub(crate) longest_wait: Duration,
     pub(crate) ignores_rules: bool,
-    /// The most time for one call with all its retries.
+    /// The timeout for one call, including its retries.
     pub call_limit: Option<Duration>,
-    /// What the user should know about properties that were accepted, one line each.
+    /// One-line warnings about properties that were accepted.
     pub warnings: Vec<String>,
 }
 
@@ -139,7 +135,7 @@ impl RegistryConfig {
 struct Properties<'a>(&'a BTreeMap<String, String>);
 
 impl Properties<'_> {
-    /// Returns the name under which `key` is set. The one with the prefix counts first.
+    /// Returns the name under which `key` is set. The prefixed name takes precedence.
     fn name(&self, key: &str) -> String {
         let prefixed = format!("{PREFIX}{key}");
         if self.0.get(&prefixed).is_some_and(|value| !value.trim().is_empty()) { prefixed } else { key.to_owned() }
@@ -225,7 +221,7 @@ impl Properties<'_> {
     }
 }
 
-/// Gives the `ssl.*` properties in a message about TLS the names that they have for a registry.
+/// Adds the registry prefix to the `ssl.*` property names in a TLS error message.
 pub(crate) fn with_prefixed_names(message: &str) -> String {
     let prefixed = |word: &str| match word.trim_start_matches('(').starts_with("ssl.") {
         true => word.replacen("ssl.", "schema.registry.ssl.", 1),

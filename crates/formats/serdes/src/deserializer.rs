@@ -1,4 +1,4 @@
-//! Turns keys or values that name their schema into a program's values.
+//! Deserializes keys and values that carry a schema id into Rust values.
 
 use std::fmt;
 use std::sync::Arc;
@@ -48,10 +48,10 @@ enum Format {
     },
 }
 
-/// What reading needs of the schema with which a record was written.
+/// The cached state for reading records of one writer schema.
 enum Writer {
     Avro(Resolver),
-    /// The place of the program's message in that schema.
+    /// The indexes of the application's message in the writer schema.
     Protobuf(Vec<i32>, Arc<dyn ottla_schema::Schema>),
     Json(Option<Box<dyn Codec>>),
 }
@@ -158,7 +158,7 @@ impl Core {
 }
 
 impl Writer {
-    /// Returns the data of a record as the program's own schema has it.
+    /// Returns the record's payload, resolved to the application's schema.
     fn own_bytes<'a>(&self, framed: &Framed<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u8]> {
         match self {
             Writer::Avro(resolver) => {

@@ -9,19 +9,18 @@ use crate::error::{Result, invalid_record, invalid_schema};
 use crate::rules::Permit;
 use crate::wire::{Frame, IdPlace};
 
-/// Encodes records of one schema.
 pub struct Encoder {
     codec: Box<dyn Codec>,
     frame: Frame,
 }
 
 impl Encoder {
-    /// Writes bare records, which do not name their schema.
+    /// Creates an encoder for unframed records, which have no schema id.
     pub fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<Encoder> {
         Ok(Encoder { codec: schema.codec(options).map_err(invalid_schema)?, frame: Frame::default() })
     }
 
-    /// Lets each record name `registered`, which must be the encoder's schema.
+    /// Adds the id of `registered`, which must be the encoder's schema, to each record.
     pub fn naming(self, permit: Permit, registered: &RegisteredSchema, place: IdPlace) -> Result<Encoder> {
         Ok(Encoder { frame: permit.frame(registered, place, self.codec.message_path())?, ..self })
     }
@@ -36,8 +35,7 @@ impl Encoder {
         })
     }
 
-    /// As [`Encoder::encode`], for a key as people type it. A text that does not fit as JSON stands
-    /// for a string, so `u1` and `"u1"` are one key.
+    /// Like [`Encoder::encode`], but falls back to a string, so `u1` and `"u1"` are one key.
     pub fn encode_key(&self, text: &str, out: &mut Vec<u8>) -> Result<()> {
         self.encode(text, out).or_else(|as_json| {
             let looks_like_json = text.trim_start().starts_with(['{', '[', '"']) || serde_json::from_str::<Value>(text).is_ok();
@@ -49,12 +47,12 @@ impl Encoder {
         })
     }
 
-    /// Returns what the user must know before records are written, if the schema leaves a doubt.
+    /// Returns a warning to show before producing, if the schema is ambiguous.
     pub fn warning(&self) -> Option<String> {
         self.codec.write_warning()
     }
 
-    /// Returns the header that each record needs, except one whose part is null.
+    /// Returns the schema id header to add to each record whose key or value is not null.
     pub fn header(&self) -> Option<&RecordHeader> {
         self.frame.header.as_ref()
     }

@@ -1,4 +1,4 @@
-//! Schemas as the REST API sends and takes them.
+//! The request and response types of the registry's REST API.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use crate::error::{Result, invalid_schema};
 
-/// A version of a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
     Latest,
@@ -26,7 +25,7 @@ impl fmt::Display for Version {
     }
 }
 
-/// A schema as a registry takes it.
+/// A schema as it is sent to a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaText {
     pub schema_type: SchemaType,
@@ -48,8 +47,8 @@ impl SchemaText {
     }
 }
 
-/// A schema that a registry holds. An answer about an id may lack the subject and the version, one
-/// about a GUID also the id, and only newer registries have GUIDs.
+/// A registered schema. Lookups by id may omit the subject and version, and lookups by GUID also
+/// the id. Only newer registries have GUIDs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisteredSchema {
     pub subject: Option<String>,
@@ -76,7 +75,7 @@ impl RegisteredSchema {
     }
 }
 
-/// References, and all schemas to which they lead, each after those on which it depends.
+/// Direct references and their transitive dependencies, in dependency order.
 #[derive(Clone, Debug, Default)]
 pub struct References {
     pub direct: Vec<Reference>,
@@ -96,13 +95,12 @@ impl ResolvedSchema {
         ottla_schema::parse(*schema_type, text, &self.dependencies, Strictness::Stored).map_err(invalid_schema)
     }
 
-    /// Returns the bytes of all texts.
+    /// Returns the total size of the schema and its dependencies.
     pub fn size(&self) -> usize {
         self.registered.schema.text.len() + self.dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>()
     }
 }
 
-/// What a registry says about a new version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
     pub is_compatible: bool,

@@ -7,7 +7,7 @@ pub enum SerdesError {
     /// A property or an argument is wrong.
     #[error("{0}")]
     Config(String),
-    /// The registry gave no answer, or was not asked because earlier requests had failed.
+    /// The registry did not respond, or the request was skipped after earlier failures.
     #[error("{0}")]
     Unavailable(String),
     /// TLS has failed, or the server is not a Schema Registry.
@@ -51,7 +51,7 @@ impl SerdesError {
         }
     }
 
-    /// Puts what the error is about in front of its message.
+    /// Prefixes the message with context.
     pub(crate) fn about(mut self, topic: impl std::fmt::Display) -> SerdesError {
         let (SerdesError::Config(message)
         | SerdesError::Unavailable(message)
@@ -77,7 +77,7 @@ pub(crate) fn invalid_record(cause: impl ToString) -> SerdesError {
     SerdesError::Record(excerpt(&cause.to_string()))
 }
 
-/// Shortens a whole message, which may quote a stranger's text.
+/// Truncates a message, which may quote untrusted text.
 pub(crate) fn excerpt(text: &str) -> String {
     ottla_schema::excerpt_of(text, 4_000)
 }

@@ -1,5 +1,4 @@
-//! What ottla's other crates need from this one. It is not part of the API, and may change in any
-//! release.
+//! Items for ottla's other crates. They are not public API and may change in any release.
 
 pub use crate::avro::resolve_avro;
 pub use crate::cache::Cache;

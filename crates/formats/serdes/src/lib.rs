@@ -5,25 +5,25 @@
 //! [`RegistryClient`], and write and read what Confluent's clients do. Programs use this crate as
 //! `ottla::serdes`; `docs/rust/serializers.md` has examples.
 //!
-//! Invariant: records and their schemas come from strangers. Neither can make a deserializer use
-//! more memory, stack or requests than the limits on that page allow.
+//! Invariant: records and their schemas are untrusted. Neither can make a deserializer use more
+//! memory, stack or requests than the limits on that page allow.
 
-// What programs use.
+// The public API.
 mod client;
 mod deserializer;
 mod schema;
 mod serializer;
 
-// What the tools use.
+// Used by the CLI tools.
 mod decoder;
 mod encoder;
 #[doc(hidden)]
 pub mod internal;
 
-// What a broker uses.
+// Used by the broker.
 mod validation;
 
-// What they share.
+// Shared code.
 mod avro;
 mod cache;
 mod config;

@@ -1,4 +1,4 @@
-//! A schema that a program or a file has, and how it gets into a registry with its imports.
+//! A schema from application code or a file, and its registration together with its imports.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,7 +12,6 @@ use crate::entities::{Reference, References, RegisteredSchema, SchemaText, Versi
 use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_schema};
 use crate::registry::Registry;
 
-/// What [`LocalSchema::publish`] may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Publication {
     /// Registers what the registry lacks.
@@ -21,24 +20,23 @@ pub enum Publication {
     LookUp,
 }
 
-/// A parsed schema with all that it needs.
+/// A parsed schema with all its dependencies.
 #[derive(Clone, Debug)]
 pub struct LocalSchema {
     pub parsed: Arc<dyn Schema>,
     pub text: Arc<str>,
-    /// The references that the schema itself has.
+    /// The schema's direct references.
     needs: Vec<Need>,
-    /// Each comes after those that it needs.
+    /// The imports, in dependency order.
     imports: Vec<Import>,
     registered: References,
 }
 
-/// A local schema that another one needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Import {
-    /// What the schemas that need it call it.
+    /// The name under which other schemas reference it.
     pub(crate) name: String,
-    /// As with other clients it is the name, unless that is a relative `$ref`.
+    /// The subject. As in other clients, it equals `name` unless that is a relative `$ref`.
     pub(crate) subject: String,
     pub(crate) text: Arc<str>,
     pub(crate) needs: Vec<Need>,
@@ -50,7 +48,6 @@ impl Import {
     }
 }
 
-/// A reference before it has a version.
 #[derive(Clone, Debug)]
 pub(crate) struct Need {
     pub(crate) name: String,
@@ -147,17 +144,17 @@ impl LocalSchema {
     }
 }
 
-/// Where the imports of a schema lie in a registry, as far as that is known yet.
+/// Tracks the subject and version of each import while a schema is published.
 struct Placement<'a> {
     schema: &'a LocalSchema,
     registry: &'a Registry,
     subject: &'a str,
     normalize: bool,
-    /// A name in the context of the imports.
+    /// A subject name that identifies the registry context of the imports.
     home: String,
     /// The subject and the version of each import so far, unless the registry lacks it.
     versions: Vec<Option<(String, i32)>>,
-    /// The references to which the latest version leads. They are fetched when they are first needed.
+    /// The transitive references of the latest version, fetched lazily.
     in_use: Option<Vec<Reference>>,
 }
 
@@ -182,13 +179,13 @@ impl<'a> Placement<'a> {
         Some(SchemaText { schema_type: self.schema.parsed.schema_type(), text: Arc::clone(text), references })
     }
 
-    /// Returns the subject of an import. That of a `$ref` depends on the include folders, so it stays
-    /// where the latest version has the same schema under this name. Earlier releases and other
-    /// clients use the name as the subject, so it also stays there if it is there already, or if the
-    /// latest version takes it from there.
+    /// Chooses an import's subject. For a `$ref` that depends on the include folders, so keep the
+    /// subject under which the latest version references this name and schema. Older releases and
+    /// other clients use the name as the subject: keep that too if it has the schema or is
+    /// referenced.
     ///
-    /// A mere path such as `common.json` may be another project's. If that subject has only other
-    /// schemas, and the latest version does not use it, the import gets one that nobody shares.
+    /// A plain path such as `common.json` may be another project's subject. If it has only other
+    /// schemas and the latest version does not use it, the import gets a unique subject.
     async fn subject(&mut self, import: &Import, schema: Option<&SchemaText>) -> Result<String> {
         let Import { name, subject, .. } = import;
         if self.schema.parsed.schema_type() != SchemaType::Json {
@@ -245,7 +242,7 @@ impl<'a> Placement<'a> {
     }
 }
 
-/// Returns `None` if the registry lacks something, or does not show it to this user.
+/// Returns `None` for HTTP 403 to 500, which registries use for missing or forbidden items.
 fn answered<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(SerdesError::Registry { status: 403..=500, .. }) => Ok(None),
@@ -253,8 +250,7 @@ fn answered<T>(answer: Result<T>) -> Result<Option<T>> {
     }
 }
 
-/// Returns the name and the position of each import to which `needs` lead, as a registry lists them:
-/// each comes after those that it needs, and of two with one name the first counts.
+/// Lists the transitive imports in dependency order. As in a registry, the first of a name wins.
 pub(crate) fn reached<'a>(needs: &'a [Need], imports: &'a [Import]) -> Vec<(&'a str, usize)> {
     let (mut order, mut names) = (Vec::new(), HashSet::new());
     let mut path = vec![(None, needs.iter())];
@@ -276,7 +272,7 @@ fn dependencies(registered: &References, needs: &[Need], imports: &[Import]) -> 
     registered.dependencies.iter().cloned().chain(local).collect()
 }
 
-/// Looks first, so that a user who may only read can use a schema that is there.
+/// Looks the schema up before registering it, so that read-only users can use an existing one.
 async fn publish(
     registry: &Registry,
     subject: &str,
@@ -285,8 +281,7 @@ async fn publish(
     normalize: bool,
 ) -> Result<RegisteredSchema> {
     let published = match registry.look_up(subject, schema, normalize).await {
-        // Some registries answer the look-up of an unknown schema with another error than 404, and
-        // some users may write but not read.
+        // Some registries do not use 404 for an unknown schema, and some users may only write.
         Err(SerdesError::Registry { status: 403..=500, .. }) if publication == Publication::Register => {
             registry.register(subject, schema, normalize).await
         }

@@ -1,4 +1,4 @@
-//! What readers have to tell the user about records that they could read. Each text is told once.
+//! Deduplicated warnings about records that were decoded successfully.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -8,18 +8,17 @@ use ottla_wire::internal::sync::Mutex;
 
 use crate::error::excerpt;
 
-/// A service passes it on as it is, so users can set a level for this name.
+/// The logger name. Services log it unchanged, so users can set its level.
 const LOGGER: &str = "ottla::serdes";
 /// Further notices are dropped, because a topic may have any number of schemas.
 const MOST: usize = 20;
-/// A service meets more schemas in its life than a tool does, and its log has room for them.
+/// The higher limit for long-running services, which see more schemas than CLI tools.
 const MOST_LOGGED: usize = 1_000;
 
-/// One line for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     pub text: String,
-    /// Whether nothing is known to be amiss, so that a quiet tool leaves it out.
+    /// Whether this is only a hint, which tools omit in quiet mode.
     pub is_hint: bool,
 }
 
@@ -31,12 +30,12 @@ pub struct Notices(Arc<Shared>);
 struct Shared {
     is_logged: bool,
     has_new: AtomicBool,
-    /// All texts so far, and the notices that nobody has taken.
+    /// All messages seen so far, and the notices that are still pending.
     lists: Mutex<(HashSet<String>, Vec<Notice>)>,
 }
 
 impl Notices {
-    /// Returns notices that go to the log at once, for readers from which nobody takes them.
+    /// Creates notices that are logged immediately instead of being queued.
     pub fn logged() -> Notices {
         Notices(Arc::new(Shared { is_logged: true, ..Shared::default() }))
     }

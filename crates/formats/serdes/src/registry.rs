@@ -1,4 +1,4 @@
-//! The calls of the REST API, as far as Confluent's registry and those that imitate it share them.
+//! The REST API calls that Confluent's registry and compatible registries have in common.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -21,7 +21,7 @@ use crate::transport::Transport;
 use crate::url::RegistryUrl;
 use crate::wire::SchemaId;
 
-/// A version that was deleted for good can come back with another text, so it is not kept forever.
+/// The cache TTL. A hard-deleted version can be registered again with a different schema.
 const KEEP_REFERENCES_FOR: Duration = Duration::from_secs(60);
 
 /// A function that is called before each change. An error is the reason not to send the request.
@@ -31,7 +31,6 @@ pub type ChangeGuard = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 #[derive(Clone)]
 pub struct Registry(Arc<Shared>, Marks);
 
-/// What may differ between the clones of a client.
 #[derive(Clone, Copy)]
 struct Marks {
     is_discovered: bool,
@@ -57,12 +56,11 @@ impl Registry {
         Registry(Arc::new(Shared { transport: Transport::new(config), guard, referenced: Mutex::default() }), marks)
     }
 
-    /// Marks a registry that the user has not named, and that may have nothing to do with a topic.
+    /// Marks the registry as auto-discovered, which means that it may be unrelated to a topic.
     pub fn discovered(self) -> Registry {
         Registry(self.0, Marks { is_discovered: true, ..self.1 })
     }
 
-    /// Returns whether it was marked as [`Registry::discovered`].
     pub fn is_discovered(&self) -> bool {
         self.1.is_discovered
     }
@@ -86,8 +84,7 @@ impl Registry {
         &self.0.transport.config.warnings
     }
 
-    /// Returns the subjects that begin with `prefix`. With `deleted`, here and below, the answer
-    /// includes what was soft deleted.
+    /// Lists the subjects with `prefix`. In all methods, `deleted` includes soft-deleted items.
     pub async fn subjects(&self, prefix: Option<&str>, deleted: bool) -> Result<Vec<String>> {
         let answer = self.get(with_query("/subjects".to_owned(), &[("subjectPrefix", prefix), flag("deleted", deleted)])).await?;
         let mut subjects = self.list(answer, |subject| subject.as_str().map(str::to_owned))?;
@@ -116,7 +113,7 @@ impl Registry {
         })
     }
 
-    /// Returns the version by which a subject's new records are written, if the subject exists.
+    /// Returns the subject's latest version, or `None` if the subject does not exist.
     pub async fn latest(&self, subject: &str) -> Result<Option<RegisteredSchema>> {
         match self.own_version(subject, Version::Latest, false).await {
             Err(error) if error.is_not_found() => Ok(None),
@@ -124,8 +121,7 @@ impl Registry {
         }
     }
 
-    /// Returns the schema with this id. Each context has its own ids; `subject` lets the registry
-    /// find the right one.
+    /// Returns the schema with this id. Ids are per context, and `subject` selects the context.
     pub async fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<RegisteredSchema> {
         let path = match id {
             SchemaId::Id(id) => with_query(format!("/schemas/ids/{id}"), &[("subject", subject)]),
@@ -165,14 +161,13 @@ impl Registry {
         self.confine(subject, found).await
     }
 
-    /// Turns an answer from another context into "not found". A registry searches all contexts for
-    /// what a subject of the default one lacks, although each context has its own ids.
+    /// Treats a result from another context as "not found". A registry falls back to other contexts
+    /// for a default-context subject, but their ids are not interchangeable.
     pub fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let is_foreign = |other: &String| is_in_other_context(other) && other != subject;
             let Some(other) = found.subject.clone().filter(is_foreign) else { return Ok(found) };
-            // An alias, or a context in the URL, also leads to another name. The list of versions
-            // follows only those.
+            // Aliases and URL contexts also change the name. The version list follows only those.
             if let Some(number) = self.versions(subject, true).await?.pop()
                 && self.version(subject, Version::Number(number), true).await?.subject.as_ref() == Some(&other)
             {
@@ -197,7 +192,7 @@ impl Registry {
         })
     }
 
-    /// Holds a schema against one version, or against those that the subject's level names.
+    /// Checks compatibility with one version, or with those that the subject's level requires.
     pub async fn compatibility(&self, subject: &str, version: Option<Version>, schema: &SchemaText, normalize: bool) -> Result<Verdict> {
         let version = version.map(|version| format!("/{version}")).unwrap_or_default();
         let path = format!("/compatibility/subjects/{}/versions{version}", segment(subject)?);
@@ -233,8 +228,7 @@ impl Registry {
         }
     }
 
-    /// Returns a name in the context in which the references of a new version of `subject` lie. An
-    /// alias can lead out of its own context.
+    /// Returns a name in the context of `subject`'s references, which an alias can change.
     pub fn home<'a>(&'a self, subject: &'a str) -> Boxed<'a, Result<String>> {
         Box::pin(async move {
             let target = self.alias(subject).await?.filter(|target| is_in_other_context(target));
@@ -272,8 +266,7 @@ impl Registry {
         Ok(ResolvedSchema { registered, dependencies: references.dependencies })
     }
 
-    /// Fetches the schemas to which the references of a schema of `subject` lead. Of two references
-    /// with one name, the first counts.
+    /// Fetches the transitive references of a schema of `subject`. The first of each name wins.
     pub fn references<'a>(&'a self, subject: &'a str, direct: Vec<Reference>) -> Boxed<'a, Result<References>> {
         Box::pin(async move {
             let (mut dependencies, mut names, mut bytes) = (Vec::new(), HashSet::new(), 0);
@@ -365,8 +358,7 @@ fn weight(schema: &SchemaText) -> usize {
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Returns a subject as a segment of a path. An empty one, or one of dots, would turn a request
-/// about a subject into one about the whole registry.
+/// Encodes a subject as a URL segment. Rejects empty and dot names, which would address the root.
 fn segment(subject: &str) -> Result<String> {
     if matches!(subject.trim(), "" | "." | "..") {
         return Err(SerdesError::Config(format!("'{subject}' cannot be the name of a subject")));

@@ -1,5 +1,4 @@
-//! The rules of data contracts, such as the encryption of fields. Confluent's clients run them, and
-//! ottla runs none.
+//! Detects data contract rules, such as field encryption, which ottla does not run.
 //!
 //! Invariant: the [`Frame`] of a registered schema comes only from a [`Permit`], so no writer leaves
 //! out a rule unless the user has set [`RULES_DISABLED`](crate::config::RULES_DISABLED).
@@ -15,10 +14,10 @@ use crate::notices::Notices;
 use crate::registry::Registry;
 use crate::wire::{Frame, IdPlace, SchemaId};
 
-/// The advice for a writer that takes the properties of the registry's client as they are.
+/// The error hint for producers that accept the registry client's properties directly.
 pub const DISABLE_RULES: &str = "set rule.executors._default_.disabled=true";
 
-/// One rule. Its JSON is not parsed as a whole, because a word that is new here must hide no rule.
+/// A data contract rule. It stays raw JSON, so that an unknown keyword cannot hide a rule.
 pub struct Rule<'a> {
     /// The list that has it, such as `domainRules`.
     phase: &'a str,
@@ -58,15 +57,15 @@ impl fmt::Display for Rule<'_> {
     }
 }
 
-/// Returns whether a version has the other part of a data contract.
+/// Returns whether a version has data contract metadata.
 pub fn has_metadata(others: &Map<String, Value>) -> bool {
     others.get("metadata").and_then(Value::as_object).is_some_and(|metadata| !metadata.is_empty())
 }
 
-/// Shows that a subject asks for no rule on a write, and gives the frames of its schemas.
+/// Proof that a subject has no write rules. It is required to frame records.
 #[derive(Clone, Copy, Debug)]
 pub struct Permit {
-    /// How the user turns rules off, or `None` if they are off.
+    /// The hint on how to disable rules, or `None` if they are disabled.
     advice: Option<&'static str>,
 }
 
@@ -93,19 +92,18 @@ impl Permit {
         })
     }
 
-    /// For an id that the user has given without a registry, of whose rules nothing can be known.
+    /// Creates a permit for a schema id given without a registry, whose rules cannot be checked.
     pub fn without_registry() -> Permit {
         Permit { advice: None }
     }
 
-    /// Returns what each record of a schema gets, unless the schema has a rule that runs on a
-    /// write. `path` is empty unless the record is a Protobuf message.
+    /// Returns a schema's record framing, or fails if it has a write rule. `path` is for Protobuf.
     pub fn frame(self, registered: &RegisteredSchema, place: IdPlace, path: &[i32]) -> Result<Frame> {
         self.check(&registered.id.map_or("the schema".to_owned(), |id| format!("schema {id}")), &[rule_set(registered)])?;
         match (place, registered.id) {
             (IdPlace::Header(part), _) => Frame::in_header(part, registered.guid, path),
             (IdPlace::Prefix, Some(id)) => Ok(Frame::in_front(id, path)),
-            (IdPlace::Prefix, None) => Err(SerdesError::Protocol("the registry has not named the schema's id".to_owned())),
+            (IdPlace::Prefix, None) => Err(SerdesError::Protocol("the registry returned no schema id".to_owned())),
         }
     }
 
@@ -130,13 +128,12 @@ fn rule_set(registered: &RegisteredSchema) -> &Value {
     registered.others.get("ruleSet").unwrap_or(&Value::Null)
 }
 
-/// A mode that a later registry adds counts too.
+/// Returns whether a rule mode applies to writes. Unknown modes are assumed to.
 fn runs_on_write(mode: &str) -> bool {
     !matches!(mode, "READ" | "UPGRADE" | "DOWNGRADE" | "UPDOWN")
 }
 
-/// Names an enabled rule whose mode is `wanted`. A rule replaces the one of its name in an earlier
-/// layer.
+/// Describes the first enabled rule with a `wanted` mode. Later layers override rules by name.
 fn first_rule(layers: &[&Value], wanted: fn(&str) -> bool) -> Option<String> {
     // Clients skip these rules too, because another party runs them, or none.
     if matches!(layers.iter().rev().find_map(|layer| layer["enableAt"].as_str()), Some("GATEWAY" | "SERVER" | "NONE")) {
@@ -149,7 +146,7 @@ fn first_rule(layers: &[&Value], wanted: fn(&str) -> bool) -> Option<String> {
     Some(format!("'{}' ({})", rule.text("name"), rule.text("type")))
 }
 
-/// Returns `None` for what a registry lacks, or does not show to a user who may only write.
+/// Returns `None` if the item is missing or unsupported, or if the user may not read it.
 fn if_readable<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(SerdesError::Registry { status: 401 | 403..=405 | 501, .. }) => Ok(None),

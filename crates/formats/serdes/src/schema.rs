@@ -72,14 +72,13 @@ pub(crate) fn expect_type(found: SchemaType, expected: SchemaType) -> Result<()>
     if found == expected { Ok(()) } else { Err(SerdesError::Schema(format!("the schema is of type {found}, and not {expected}"))) }
 }
 
-/// Returns the place of a message in a Protobuf schema.
+/// Returns the indexes of a message in a Protobuf schema.
 pub(crate) fn message_path(schema: &dyn ottla_schema::Schema, name: Option<&str>) -> Result<Vec<i32>> {
     let options = CodecOptions { message: name.map(str::to_owned), ..CodecOptions::default() };
     Ok(schema.codec(&options).map_err(invalid_schema)?.message_path().to_vec())
 }
 
-/// Prints a file, and adds the files that it needs to `imports`. Every registry knows the
-/// well-known types, so other clients do not register them either.
+/// Prints a file and adds its imports. Like other clients, it skips the well-known types.
 fn import(file: &FileDescriptor, imports: &mut Vec<Import>) -> Result<Import> {
     let mut needs = Vec::new();
     for dependency in file.dependencies().filter(|dependency| !protobuf::is_built_in(dependency.name())) {

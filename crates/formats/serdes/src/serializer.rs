@@ -1,4 +1,4 @@
-//! Turns a program's values into keys or values that name their schema.
+//! Serializes Rust values into keys and values that carry a schema id.
 
 use std::fmt;
 use std::sync::Arc;
@@ -77,10 +77,9 @@ struct Target {
     finish: Finish,
 }
 
-/// What happens to the bytes that the program's type has written.
 enum Finish {
     Keep,
-    /// Avro's `bytes` lose their length.
+    /// Remove the length prefix of top-level Avro `bytes`.
     DropLength,
     Resolve(Resolver),
     Validate(Box<dyn Codec>),
@@ -134,7 +133,7 @@ impl<T> Serializer<T> {
         self.with(|core| core.normalize = true)
     }
 
-    /// Names the schema by its GUID in [`Serialized::headers`], and not in front of the bytes.
+    /// Puts the schema's GUID in [`Serialized::headers`] instead of an id prefix in the bytes.
     pub fn id_in_header(self) -> Serializer<T> {
         self.with(|core| core.is_id_in_header = true)
     }
@@ -213,7 +212,7 @@ impl Core {
             }
         };
         let (path, finish) = match (schema.schema_type(), &self.avro) {
-            // The registry's text counts, because normalizing can move a message.
+            // Use the registry's text, because normalizing can change a message's index.
             (SchemaType::Protobuf, _) if self.normalize && self.choice != SchemaChoice::Latest => {
                 (message_path(&*self.registry.resolve(registered.clone()).await?.parse()?, name.as_deref())?, Finish::Keep)
             }
@@ -232,8 +231,7 @@ impl Core {
         Ok(Target { frame: permit.frame(&registered, place, &path)?, finish })
     }
 
-    /// Avro and JSON records are held against the latest version one by one. Protobuf's bytes are
-    /// kept, so the two schemas must agree about them.
+    /// Checks Protobuf against the latest version. Avro and JSON are checked per record.
     fn check_latest(&self, latest: &dyn ottla_schema::Schema) -> Result<()> {
         let own = &*self.schema.local.parsed;
         expect_type(latest.schema_type(), own.schema_type())?;

@@ -16,8 +16,7 @@ pub enum SubjectNameStrategy {
     TopicRecordName,
 }
 
-/// Returns the strategy that a value of `value.subject.name.strategy` names, with or without Java's
-/// package.
+/// Parses a `value.subject.name.strategy` class name, with or without its Java package.
 pub fn strategy_of_class(class: &str) -> Option<SubjectNameStrategy> {
     match class.trim().trim_start_matches("io.confluent.kafka.serializers.subject.") {
         "TopicNameStrategy" => Some(SubjectNameStrategy::TopicName),
@@ -27,7 +26,6 @@ pub fn strategy_of_class(class: &str) -> Option<SubjectNameStrategy> {
     }
 }
 
-/// Returns the subject for a schema with this name.
 pub fn subject_name(strategy: SubjectNameStrategy, topic: &str, part: Part, name: Option<&str>) -> Result<String> {
     match (strategy, name) {
         (SubjectNameStrategy::TopicName, _) => Ok(format!("{topic}-{}", part.name())),

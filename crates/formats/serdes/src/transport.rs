@@ -128,7 +128,7 @@ fn read(response: &Response<Bytes>, url: &RegistryUrl, login: &HeaderMap) -> Res
         return if response.body().is_empty() { Ok(Value::Null) } else { json.map_err(foreign) };
     }
     if status.is_redirection() {
-        // The query of a page for logging in may contain a token.
+        // Drop the query: that of a login page may contain a token.
         let target = response.headers().get(LOCATION).and_then(|target| target.to_str().ok()?.split('?').next()).unwrap_or("elsewhere");
         return Err(SerdesError::Protocol(format!("{url} redirects to {}; give the URL of the registry itself", excerpt(target))));
     }

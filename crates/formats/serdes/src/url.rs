@@ -9,7 +9,7 @@ use ottla_schema::names::context_in_path;
 use ottla_security::secret::Secret;
 use percent_encoding::percent_decode_str;
 
-/// The address of one instance of a registry. It is displayed without its login.
+/// The URL of one registry instance. It is displayed without credentials.
 #[derive(Clone, Debug)]
 pub struct RegistryUrl {
     pub(crate) is_secure: bool,
@@ -32,7 +32,7 @@ impl RegistryUrl {
     fn parse(text: &str) -> Result<RegistryUrl, &'static str> {
         let (scheme, rest) = match text.split_once("://") {
             Some((scheme, rest)) => (scheme.to_ascii_lowercase(), rest),
-            // For another host, a guess could send the password without encryption.
+            // Assume HTTP only for localhost. Elsewhere that could send a password unencrypted.
             None if ["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| text.starts_with(host)) && !text.contains('@') => {
                 ("http".to_owned(), text)
             }
@@ -65,7 +65,7 @@ impl RegistryUrl {
         context_in_path(&percent_decode_str(self.path.rsplit_once("/contexts/")?.1).decode_utf8_lossy()).ok()
     }
 
-    /// Returns whether `other` is this URL or lies below it, so that it may get this one's login.
+    /// Returns whether `other` is this URL or below it, and so may receive its credentials.
     pub fn covers(&self, other: &RegistryUrl) -> bool {
         let is_below = other.path.strip_prefix(&self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with("/contexts/"));
         self.is_secure == other.is_secure && self.address == other.address && is_below && !other.path.contains("..")

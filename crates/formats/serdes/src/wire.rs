@@ -1,4 +1,4 @@
-//! How a record names its schema.
+//! The Schema Registry wire format, which attaches a schema id to a record.
 //!
 //! | Where | Bytes |
 //! |---|---|
@@ -58,7 +58,6 @@ impl fmt::Display for SchemaId {
     }
 }
 
-/// Where a record names its schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IdPlace {
     #[default]
@@ -67,7 +66,7 @@ pub enum IdPlace {
     Header(Part),
 }
 
-/// A key or a value that names its schema.
+/// A key or value with a schema id.
 #[derive(Clone, Copy, Debug)]
 pub struct Framed<'a> {
     pub id: SchemaId,
@@ -76,7 +75,7 @@ pub struct Framed<'a> {
     apart: Option<&'a [u8]>,
 }
 
-/// Room for the path of a message.
+/// A buffer for Protobuf message indexes.
 pub(crate) type PathBuffer = [i32; limits::DEPTH];
 
 pub(crate) const FIRST_MESSAGE: &[i32] = &[0];
@@ -102,8 +101,7 @@ impl<'a> Framed<'a> {
         (!matches!(id, SchemaId::Id(..0))).then_some(Framed { id, after_id, apart: header.map(|_| bytes) })
     }
 
-    /// Returns whether a writer is likely to have meant the id. Registries count from 1 or 100,001,
-    /// and clients put a GUID into a header.
+    /// Returns whether the id is plausible: ids start at 1 or 100,001, and GUIDs go in headers.
     pub(crate) fn is_likely(&self) -> bool {
         self.apart.is_some() || matches!(self.id, SchemaId::Id(1..0x10_0000))
     }
@@ -127,15 +125,14 @@ impl<'a> Framed<'a> {
         Ok((path, self.apart.unwrap_or(input.rest())))
     }
 
-    /// Returns the data of a Protobuf message if it may have been written without its path. A path of
-    /// up to three indexes begins as no message does, so only deeper ones leave a doubt.
+    /// Returns the payload if it may have been written without message indexes. Only paths of four
+    /// or more indexes are ambiguous, because no message starts like a shorter one.
     pub(crate) fn without_path(&self) -> Option<&'a [u8]> {
         self.after_id.first().is_none_or(|first| self.apart.is_none() && *first >= LOWEST_TAG).then(|| self.data())
     }
 
-    /// As [`Framed::message`], for a reader that cannot tell its user of an assumption. It takes a
-    /// record without a path only if the schema has one message at its top. `has_message` says
-    /// whether the schema has a path, and is not called for an ordinary record.
+    /// Like [`Framed::message`], for readers that cannot warn: missing indexes are accepted only if
+    /// the schema has one top-level message. `has_message` tests a path, only for unusual records.
     pub fn certain_message<'b>(&self, buffer: &'b mut PathBuffer, has_message: impl Fn(&[i32]) -> bool) -> Result<(&'b [i32], &'a [u8])> {
         match (self.message(buffer), self.without_path()) {
             (stated, None) => stated,
@@ -146,7 +143,7 @@ impl<'a> Framed<'a> {
     }
 }
 
-/// What a writer adds to each record.
+/// The schema id prefix or header that is added to each record.
 #[derive(Clone, Debug, Default)]
 pub struct Frame {
     pub prefix: Vec<u8>,
@@ -161,7 +158,7 @@ impl Frame {
 
     pub(crate) fn in_header(part: Part, guid: Option<Guid>, path: &[i32]) -> Result<Frame> {
         let guid =
-            guid.ok_or_else(|| SerdesError::Config("this registry has no GUIDs, so the id must stand in front of the data".to_owned()))?;
+            guid.ok_or_else(|| SerdesError::Config("this registry has no GUIDs, so the schema id must be a prefix of the data".to_owned()))?;
         let value = with_path([&[1][..], &guid.0].concat(), path);
         let header = RecordHeader { key: Bytes::from_static(part.header().as_bytes()), value: Some(value.into()) };
         Ok(Frame { prefix: Vec::new(), header: Some(header) })

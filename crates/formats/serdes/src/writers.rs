@@ -1,7 +1,6 @@
-//! Remembers the schemas with which records were written, and the ids that lead to none.
+//! Caches writer schemas by id, including failed lookups.
 //!
-//! Invariant: an id counts as unknown only if the registry has said so of this id. That answer is
-//! remembered, and a registry that is down is left alone for a while.
+//! Invariant: an id is cached as unknown only if the registry says so. An outage causes a backoff.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -22,7 +21,7 @@ const PAUSE_AFTER_OUTAGE: Duration = Duration::from_secs(5);
 /// The hash of a topic, and an id. Topics in different contexts may use one id for two schemas.
 type Key = (u64, SchemaId);
 
-/// What a reader has made of each schema.
+/// A cache of per-schema reader state.
 pub struct Writers<T> {
     hasher: RandomState,
     found: Cache<Key, T>,
@@ -48,7 +47,7 @@ impl<T> Writers<T> {
         self.failed.get(&key).or_else(outage).map(|error| Err(error.clone()))
     }
 
-    /// Stores what was made of the result of [`fetch`], and the size of its schema.
+    /// Caches the state built from the result of [`fetch`], with the size of its schema.
     pub fn put(&mut self, topic: &str, id: SchemaId, result: Result<(T, usize)>) {
         let key = self.key(topic, id);
         match result {
@@ -66,7 +65,7 @@ impl<T> Writers<T> {
     }
 }
 
-/// Fetches the schema that a record of `topic` names, and tells of its rules for readers.
+/// Fetches a record's schema by id, and warns if it has read rules.
 pub fn fetch<'a>(
     registry: &'a Registry,
     topic: &'a str,

@@ -1,9 +1,9 @@
-//! The properties that no code has taken. They have no effect, and are warned of or refused.
+//! Warns about or rejects unused configuration properties.
 
 use anyhow::bail;
 use ottla_service::rest_config::keys::Keys;
 
-/// The beginnings of the keys that secure something in Confluent's registry.
+/// The prefixes of Confluent's security-related keys.
 const SECURING: [&str; 22] = [
     "authentication.",
     "confluent.metadata.",
@@ -29,7 +29,7 @@ const SECURING: [&str; 22] = [
     "ssl.",
 ];
 
-/// Values of such keys that secure nothing. Confluent's sample file has the last three.
+/// Values of those keys that enable no security. Confluent's sample file has the last three.
 const SECURING_NOTHING: [&str; 4] = [
     "false",
     "REPLACE_ME_WITH_HIGH_ENTROPY_STRING",
@@ -37,13 +37,13 @@ const SECURING_NOTHING: [&str; 4] = [
     "io.confluent.kafka.schemaregistry.rulehandler.RuleSetResourceExtension",
 ];
 
-/// Returns the warning about the remaining keys, or refuses one that would secure something.
+/// Returns a warning about unused keys. Fails if one of them is security-related.
 pub(super) fn finish(mut keys: Keys) -> anyhow::Result<Option<String>> {
     keys.0.retain(|_, value| !value.trim().is_empty());
     for (key, value) in &keys.0 {
         let is_harmless = |item: &str| SECURING_NOTHING.iter().any(|harmless| harmless.eq_ignore_ascii_case(item.trim()));
         if SECURING.iter().any(|start| key.starts_with(start)) && !value.split(',').all(is_harmless) {
-            bail!("{key} is not supported, and to ignore it could leave the registry less protected than you meant; remove it");
+            bail!("{key} is not supported, and ignoring it could weaken the registry's security; remove it");
         }
     }
     let keys: Vec<&str> = keys.0.keys().map(String::as_str).collect();

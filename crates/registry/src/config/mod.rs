@@ -38,7 +38,7 @@ pub(crate) struct Config {
     pub(crate) forwarding: http_client::Limits,
     pub(crate) forwarding_tls: Option<Arc<ClientTls>>,
     pub(crate) client: ClientConfig,
-    /// How long the start tries to reach a broker.
+    /// How long to wait for a broker at startup.
     pub(crate) init_timeout: Duration,
     pub(crate) topic: NewTopic,
     pub(crate) validates_topic: bool,
@@ -117,8 +117,7 @@ impl Config {
     }
 }
 
-/// Returns the index of the listener for the other instances. Confluent's default is the last one
-/// without TLS.
+/// Returns the index of the inter-instance listener: by default the last one without TLS.
 fn inter_instance(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::Result<usize> {
     let scheme = keys.renamed("inter.instance.protocol", "schema.registry.inter.instance.protocol");
     if let Some(name) = keys.text("inter.instance.listener.name") {
@@ -127,7 +126,7 @@ fn inter_instance(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::Result<usi
     }
     let with = |scheme: &str| listeners.iter().rposition(|listener| listener.scheme().eq_ignore_ascii_case(scheme));
     match scheme {
-        Some(scheme) => with(&scheme).with_context(|| format!("inter.instance.protocol is {scheme:?}, but listeners has none with it")),
+        Some(scheme) => with(&scheme).with_context(|| format!("inter.instance.protocol is {scheme:?}, but no listener uses that protocol")),
         None => Ok(with("http").unwrap_or(listeners.len() - 1)),
     }
 }

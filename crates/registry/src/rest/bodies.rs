@@ -1,4 +1,4 @@
-//! Versions as responses show them. Each kind of response has its own order of fields.
+//! Response bodies for schema versions. Each kind has its own field order.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::rules::parser::{self, Schemas};
 use crate::rules::tags;
 use crate::store::version::{Content, Version};
 
-/// Returns the content as `format` and `referenceFormat` ask for it. Only a `format` parses.
+/// Applies the `format` and `referenceFormat` parameters. Only `format` needs parsing.
 pub(super) fn shown(schemas: Schemas<'_>, call: &Call, version: &Version) -> Result<Content> {
     let mut content = Content::clone(&version.content);
     if let Some(format) = call.format() {
@@ -44,7 +44,7 @@ pub(super) fn with_tags(schemas: Schemas<'_>, call: &Call, version: &Version, mu
     Ok(body)
 }
 
-/// Returns a body as text. `to_string` would pass each piece between two escapes through a formatter.
+/// Serializes a body, avoiding the formatter overhead of `to_string`.
 pub(super) fn text(body: &Value) -> String {
     serde_json::to_string(body).expect("a JSON value has only strings as keys")
 }
@@ -70,7 +70,7 @@ pub(super) fn registered(version: &Version, content: &Content) -> Value {
     object(fields)
 }
 
-/// The answer to a request for an id, or without `with_place` for a GUID.
+/// Builds the response to a lookup by id or, if `with_place` is false, by GUID.
 pub(super) fn schema(version: &Version, content: &Content, with_place: bool, max_id: Option<i32>) -> Value {
     let mut fields = if with_place { vec![("subject", json!(*version.subject)), ("version", json!(version.number))] } else { Vec::new() };
     let [schema_type, references, metadata, rule_set, text] = content.to_fields();

@@ -1,4 +1,4 @@
-//! A request, taken apart: its path without the prefix of a context, its parameters and its body.
+//! A parsed REST request: its path without the context prefix, its parameters and its body.
 
 use bytes::Bytes;
 use hyper::Uri;
@@ -24,7 +24,7 @@ pub(super) struct Call {
 impl Call {
     pub(super) fn new(uri: &Uri, body: Bytes, caller: Caller) -> Result<Call> {
         let mut call = Call { body, caller, ..Call::default() };
-        // A URL of the registry that ends in a slash makes some clients start with two.
+        // Some clients send two leading slashes if the registry URL ends in one.
         let path = uri.path().trim_start_matches('/');
         if path.contains("//") {
             return Err(ApiError::bad_request("The path has an empty segment".to_owned()));
@@ -39,7 +39,7 @@ impl Call {
         {
             let has_colon = |name| ApiError::bad_request(format!("Context name '{name}' cannot contain a colon"));
             let context = names::context_in_path(name).map_err(has_colon)?;
-            // Without a rest, the path names the context itself.
+            // With no further segments, the path names the context itself.
             if !rest.is_empty() || context == names::DEFAULT_CONTEXT {
                 call.path.drain(..2);
             }
@@ -112,7 +112,7 @@ impl Call {
         self.text("format").filter(|format| !format.trim().is_empty())
     }
 
-    /// Returns whether the parameters ask for something that only a parser can tell.
+    /// Returns whether the query parameters require parsing the schema.
     pub(super) fn needs_parser(&self) -> bool {
         self.format().is_some() || self.text("findTags").is_some()
     }

@@ -1,5 +1,4 @@
-//! The handlers of the requests that write. Each adds its records to a plan, and returns the body
-//! with which the request is answered once they are written.
+//! Handlers for write requests. Each adds records to a plan and returns the response body.
 
 use ottla_schema::fields::{Fields, object};
 use ottla_schema::identity::{Metadata, RuleSet};
@@ -22,7 +21,7 @@ fn fields(body: &Value) -> Result<Fields<'_>> {
     Fields::of(body, "the body").map_err(ApiError::bad_request)
 }
 
-/// Reads a registration, and what it wants done to the tags of its schema.
+/// Parses a registration request and its tag edits.
 fn registration(store: &Store, call: &Call, body: &Value) -> Result<(Registration, Tagging)> {
     let fields = fields(body)?;
     let tagging = Tagging {
@@ -35,7 +34,7 @@ fn registration(store: &Store, call: &Call, body: &Value) -> Result<(Registratio
         subject: call.subject(store),
         content: Content::from_json(fields).map_err(ApiError::bad_request)?,
         id: fields.int("id").map_err(ApiError::bad_request)?.filter(|id| *id >= 0),
-        // An edit asks for the next version, whose number then stands in its metadata.
+        // A tag edit requests the next version, whose number is then stored in its metadata.
         version: version.or(tagging.edits().then_some(-1)).filter(|number| *number != 0),
         normalize: call.flag("normalize"),
         force: call.flag("force"),
@@ -75,7 +74,7 @@ pub(super) fn register(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Re
     let body = call.json()?;
     let (mut registration, tagging) = registration(&schemas.read(), call, &body)?;
     tagging.apply(schemas, &registration.subject, &mut registration.content)?;
-    // The same request may have had its turn while this one waited.
+    // An identical request may have been written while this one waited for the lock.
     let existing = if tagging.edits() { None } else { registration.existing(schemas)? };
     let version = existing.map_or_else(|| registration.plan(schemas, plan), Ok)?;
     registered(schemas, call, &version)
@@ -92,7 +91,7 @@ pub(super) fn edit_tags(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> R
     let store = schemas.read();
     let (subject, original) = (call.subject(&store), reads::requested_version(&store, call, false)?);
     let content = Content {
-        // Without any, the copy would get the metadata of the latest version.
+        // With `None`, the copy would inherit the latest version's metadata.
         metadata: Some(metadata.map(Box::new).or_else(|| original.content.metadata.clone()).unwrap_or_default()),
         rule_set: edited_rules(fields, store.version(&subject, -1, false).map(|latest| &*latest.content))?.map(Box::new),
         ..Content::clone(&original.content)

@@ -1,4 +1,4 @@
-//! The REST API. This file runs a request: it catches up with the topic, takes the turn to write or
+//! The REST API. This file runs a request: it catches up with the topic, takes the write lock or
 //! forwards to the leader, and moves slow work off the threads that serve connections.
 
 mod bodies;
@@ -49,7 +49,7 @@ struct Api {
     cache: Cache,
     /// Bounds the slow work that runs at once, and with it the memory of the parsers.
     workers: Turns,
-    /// Keeps one client's many changes from standing before another's.
+    /// Queues changes fairly, so that one busy client cannot starve others.
     changes: Turns,
 }
 
@@ -179,7 +179,7 @@ impl Api {
         let error = match self.backend.turn().await {
             Ok(mut turn) => {
                 let planned = self.in_worker(call, move |schemas, call| {
-                    // An alias may have come to stand for another subject while this request waited.
+                    // Authorize again: an alias may have been retargeted while this request waited.
                     rights::check(&schemas.read(), call, need)?;
                     let mut plan = Plan::default();
                     let body = change(schemas, call, &mut plan)?;

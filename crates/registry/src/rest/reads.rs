@@ -1,4 +1,4 @@
-//! The handlers of the requests that change nothing. Each returns the body of its response.
+//! Handlers for read-only requests. Each returns the response body.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ fn list<T: Into<Value>>(entries: impl Iterator<Item = T>) -> Result<String> {
     Ok(entries.collect::<Value>().to_string())
 }
 
-/// Returns whether a list has an entry that is deleted or not, by `deleted` and `deletedOnly`.
+/// Returns a filter on an entry's deleted flag, from the `deleted` and `deletedOnly` parameters.
 fn listed(call: &Call) -> impl Fn(bool) -> bool {
     let (with_deleted, only_deleted) = (call.flag("deleted"), call.flag("deletedOnly"));
     move |deleted| if only_deleted { deleted } else { with_deleted || !deleted }
@@ -97,7 +97,7 @@ fn requested_content(call: &Call) -> Result<Content> {
     Fields::of(&call.json()?, "the body").and_then(Content::from_json).map_err(ApiError::bad_request)
 }
 
-/// Returns the version whose stored text the request repeats, which needs no parser.
+/// Finds the version whose stored text equals the request's, without parsing.
 pub(super) fn repeated(store: &Store, call: &Call, subject: &str, content: &Content) -> Option<Version> {
     let normalizes = call.flag("normalize") || store.config(subject).normalize == Some(true);
     if normalizes || call.format().is_some() { None } else { lookup::identical(store, subject, content, false) }
@@ -136,8 +136,7 @@ pub(super) fn compatibility(schemas: Schemas<'_>, call: &Call) -> Result<String>
     Ok(body.to_string())
 }
 
-/// Returns whether the store has the id or the GUID where the request looks first. No record that
-/// it has yet to read could then give the request another schema.
+/// Returns whether the first scope searched has the id or GUID, so that no catch-up is needed.
 pub(super) fn is_known(store: &Store, call: &Call) -> bool {
     if call.segment(1) == "guids" {
         return holders_of_guid(store, call).next().is_some();
@@ -214,7 +213,7 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     }
     let prefix = call.qualify(call.text("subjectPrefix").unwrap_or_default());
     let store = schemas.read();
-    // An alias with the prefix brings in its subject, which need not have it.
+    // If an alias matches the prefix, include its target subject too.
     let mut subjects: BTreeMap<String, Vec<String>> =
         store.subjects(&prefix).map(|(subject, _)| (subject.to_string(), Vec::new())).collect_map();
     for (alias, subject) in call.flag("aliases").then(|| store.aliases()).into_iter().flatten() {

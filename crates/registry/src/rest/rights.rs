@@ -1,5 +1,4 @@
-//! What the ACLs of a cluster allow in its registry. A subject has the rights of its topic: that is
-//! its name without `-key` or `-value`.
+//! Authorizes registry requests. A subject such as `orders-value` uses the ACLs of its topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,18 +13,17 @@ use crate::rules::error::{ApiError, Result};
 use crate::store::Store;
 use crate::store::version::Version;
 
-/// Confluent's code for a user who lacks a right.
+/// Confluent's error code for a missing permission.
 const FORBIDDEN: u16 = 40301;
 
-/// What a route needs.
 #[derive(Clone, Copy)]
 pub(super) enum Need {
     Nothing,
-    /// The operation on the subject in the path, and the sight of all that the body refers to.
+    /// This operation on the subject in the path, and read access to the body's references.
     Subject(AclOperation),
-    /// The same with `Describe` on the subject's own topic, because the answer tells of any version.
+    /// Like `Subject`, but needs `Describe` on the subject's own topic, as it exposes all versions.
     AllVersions,
-    /// The operation on the subject in the path, or on the cluster for a change of more than a subject.
+    /// This operation on the subject in the path, or on the cluster for a wider change.
     Scope(AclOperation),
     Cluster(AclOperation),
 }
@@ -102,12 +100,12 @@ pub(super) fn check(store: &Store, call: &Call, need: Need) -> Result<()> {
             // The handler refuses a body that is malformed.
             let body = call.json().unwrap_or_default();
             if operation == AclOperation::Write && call.flag("force") {
-                // It passes over the subject's compatibility.
+                // The request bypasses the subject's compatibility check.
                 on_topic(call, AclOperation::AlterConfigs, &subject)?;
             }
             let id = Fields::of(&body, "the body").and_then(|fields| fields.int("id")).unwrap_or_default();
             if operation == AclOperation::Write && id.is_some_and(|id| id >= 0) {
-                // All subjects share the ids, and the highest one would leave none.
+                // Ids are shared by all subjects, and claiming the highest one would exhaust them.
                 on_cluster(AclOperation::AlterConfigs)?;
             }
             let references = Fields::of(&body, "the body").and_then(|fields| fields.list("references")).unwrap_or_default();

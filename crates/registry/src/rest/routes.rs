@@ -1,4 +1,4 @@
-//! The table of the API: which handler answers a method on a path, and which rights it needs.
+//! The route table: the handler and required permission for each method and path.
 
 use hyper::Method;
 use ottla_service::caller::AclOperation::{AlterConfigs, Delete, Describe, Write};
@@ -32,7 +32,7 @@ pub(super) enum Handler {
 
 const VERSION: &str = concat!(r#"{"version":""#, env!("CARGO_PKG_VERSION"), r#"","commitId":"unknown"}"#);
 
-/// A handler that finds subjects by their ids, or lists them, leaves out those that the caller may not see.
+/// Handlers that list subjects or find them by id omit those that the caller may not see.
 const ROUTES: &[Route<(Handler, Need)>] = &[
     route("GET", "schemas/ids/*", READS, (ById(reads::schema), Nothing)),
     route("GET", "schemas/ids/*/schema", READS, (ById(reads::schema_text), Nothing)),
@@ -47,7 +47,7 @@ const ROUTES: &[Route<(Handler, Need)>] = &[
     route("DELETE", "subjects/*", CHANGES, (Handler::Change(changes::delete_subject), Subject(Delete))),
     route("GET", "subjects/*/metadata", READS, (Handler::Read(reads::latest_with_metadata), Subject(Describe))),
     route("GET", "subjects/*/versions", READS, (Handler::Read(reads::versions), Subject(Describe))),
-    // Each producer registers its schema at its start, and seldom is it new.
+    // Producers register their schemas at startup, which rarely changes anything.
     route("POST", "subjects/*/versions", MAY_CHANGE, (Register, Subject(Write))),
     route("GET", "subjects/*/versions/*", READS, (Handler::Read(reads::version), Subject(Describe))),
     route("DELETE", "subjects/*/versions/*", CHANGES, (Handler::Change(changes::delete_version), Subject(Delete))),
@@ -85,8 +85,8 @@ pub(super) enum Found {
     Methods(Vec<&'static str>),
 }
 
-/// The prefix `/contexts/NAME` may come before any path. No right depends on these rules, so a path
-/// with needless escapes may miss them, and is then logged as a change unless its method is safe.
+/// Returns a route's rules, ignoring a `/contexts/NAME` prefix. Authorization does not use them, so
+/// a needlessly escaped path may miss. It is then logged as a change unless its method is safe.
 pub(crate) fn rules(method: &Method, path: &str) -> Option<Rules> {
     let path = segments(path.trim_start_matches('/'));
     let below = if path.len() > 2 && path[0] == "contexts" { &path[2..] } else { &path };

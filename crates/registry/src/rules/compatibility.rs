@@ -1,4 +1,4 @@
-//! Holds a schema against earlier versions, as the subject's config asks.
+//! Checks a schema's compatibility with earlier versions, according to the subject's config.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(crate) fn policy(name: Option<&str>) -> Result<Policy> {
     }
 }
 
-/// Returns why the schema may not follow the `earlier` versions, which are sorted oldest first.
+/// Returns the incompatibilities with the `earlier` versions, which are sorted oldest first.
 pub(crate) fn reasons(schemas: Schemas<'_>, subject: &str, new: &Parsed, earlier: &[Arc<Version>]) -> Result<Vec<String>> {
     let store = schemas.read();
     let config = store.config(subject);
@@ -53,7 +53,7 @@ pub(crate) fn reasons(schemas: Schemas<'_>, subject: &str, new: &Parsed, earlier
         if forward.is_empty() && backward.is_empty() {
             continue;
         }
-        // Under FULL, Confluent's registry names the earlier version only after backward reasons.
+        // Under FULL, Confluent reports the old version only for backward incompatibilities.
         let names_version = !backward.is_empty() || !level.is_backward();
         reasons.extend(forward.into_iter().chain(backward));
         if names_version {

@@ -25,7 +25,7 @@ fn candidates<'a>(store: &'a Store, subject: &'a str) -> impl Iterator<Item = St
     std::iter::once(subject.to_owned()).chain(others.into_iter().flatten().filter(move |other| other != subject))
 }
 
-/// Returns `otherwise` if the subject exists, and else that it does not.
+/// Returns the error `otherwise` if the subject exists, or else "subject not found".
 pub(crate) fn missing(store: &Store, subject: &str, with_deleted: bool, otherwise: ApiError) -> ApiError {
     if store.versions(subject).any(|version| with_deleted || !version.deleted) { otherwise } else { ApiError::subject_not_found(subject) }
 }
@@ -49,8 +49,7 @@ pub(crate) fn by_id<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Ar
     candidates(store, scope).find_map(|subject| by_id_in(store, id, &subject)).or_else(|| by_id_in(store, id, ""))
 }
 
-/// Returns the version of the subject that has exactly this content. It parses nothing. As in
-/// Confluent's answer to such a request, the version has no timestamp.
+/// Finds a version with identical content, without parsing. As in Confluent, it has no timestamp.
 pub(crate) fn identical(store: &Store, subject: &str, content: &Content, with_deleted: bool) -> Option<Version> {
     let context = store.context_of(subject)?;
     let holders = context.ids_of(content.guid()).filter_map(|(id, _)| context.holder_in(id, subject));
@@ -98,7 +97,7 @@ fn with_or_without_defaults(
     Ok(has_changed.then(|| in_subject(schemas, subject, &parsed, with_deleted)).flatten())
 }
 
-/// Returns the version of exactly this subject that is the schema, or else the latest equivalent one.
+/// Finds the identical version in exactly this subject, or else the latest equivalent one.
 pub(crate) fn in_subject(schemas: Schemas<'_>, subject: &str, parsed: &Parsed, with_deleted: bool) -> Option<Version> {
     let store = schemas.read();
     if let Some(version) = identical(&store, subject, &parsed.content, with_deleted) {
@@ -121,8 +120,7 @@ pub(crate) fn equivalent(schemas: Schemas<'_>, new: &Parsed, versions: &[Arc<Ver
     found.map(|version| Version::clone(version))
 }
 
-/// Returns whether all but the texts agree. A schema without references may spell out what the
-/// version refers to.
+/// Returns whether all but the text matches. A schema without references may inline the old ones.
 fn is_comparable(new: &Content, old: &Version) -> bool {
     let pinned = |content: &Content| content.property(VERSION_PROPERTY)?.parse::<i32>().ok();
     let unpinned = |content: &Content| {
@@ -140,8 +138,7 @@ fn is_comparable(new: &Content, old: &Version) -> bool {
         }
 }
 
-/// Returns a text that equivalent schemas share. Avro's are equivalent whatever the order of their
-/// properties, and whether a type is written out or referred to.
+/// Returns a key shared by equivalent schemas. For Avro it ignores property order and inlining.
 fn shape(schema: &dyn Schema, content: &Content) -> Option<String> {
     match schema.schema_type() {
         SchemaType::Avro if content.references.is_empty() => schema.normalized().ok(),
@@ -158,8 +155,7 @@ fn hash(shape: Option<&str>) -> u64 {
     hasher.finish()
 }
 
-/// Gives a schema the metadata and rules of the latest version if it has none, and then puts the
-/// config's defaults below them and its overrides above.
+/// Inherits absent metadata and rules from the latest version, then merges defaults and overrides.
 pub(crate) fn inherit(content: &mut Content, latest: Option<&Version>, config: &Config) {
     let own = content.metadata.take().or_else(|| latest?.content.metadata.clone());
     let layers = [config.default_metadata.clone(), own.map(|own| *own), config.override_metadata.clone()];
@@ -169,8 +165,7 @@ pub(crate) fn inherit(content: &mut Content, latest: Option<&Version>, config: &
     content.rule_set = layers.into_iter().flatten().reduce(RuleSet::merge).map(Box::new);
 }
 
-/// Writes the version's number into the metadata if the request named a version, or if the metadata
-/// has a number already.
+/// Stores the version number in the metadata, if the request or the metadata specifies one.
 pub(crate) fn pin_version(content: &mut Content, number: i32, is_requested: bool) {
     if is_requested || content.property(VERSION_PROPERTY).is_some() {
         content.metadata.get_or_insert_default().properties.insert(VERSION_PROPERTY.to_owned(), number.to_string());

@@ -16,7 +16,7 @@ use crate::store::version::{Content, Version};
 /// The bytes of text in one generation of the cache. A parsed schema is several times its text.
 const GENERATION_BYTES: usize = 2 << 20;
 
-/// The store, with the means to parse what is in it.
+/// The store together with the cache of parsed schemas.
 #[derive(Clone, Copy)]
 pub(crate) struct Schemas<'a> {
     pub(crate) store: &'a RwLock<Store>,
@@ -26,7 +26,7 @@ pub(crate) struct Schemas<'a> {
 /// Why a schema from a request is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// It may be an old one, so it gets the benefit of the doubt.
+    /// Parsed leniently, because it may match an old stored schema.
     LookUp,
     Register,
 }
@@ -89,7 +89,7 @@ impl<'a> Schemas<'a> {
         Ok(Parsed { content, schema })
     }
 
-    /// Refuses a schema that no config would let a subject register.
+    /// Rejects a schema that is invalid under every config.
     pub(crate) fn check_valid(self, subject: &str, content: &Content) -> Result<()> {
         if content.schema_type != SchemaType::Avro.name() && !self.read().mode(subject).imports() {
             self.parse(subject, content, Strictness::New, true)?;
@@ -109,8 +109,7 @@ pub(crate) fn invalid(content: &Content, cause: &str) -> ApiError {
     ApiError::invalid_schema(format!("Invalid schema of type {}, details: {cause}", content.schema_type))
 }
 
-/// Returns the schemas to which the references lead, each after its own dependencies. A name counts
-/// once, which ends cycles.
+/// Resolves references transitively, in dependency order. Visiting each name once breaks cycles.
 fn resolve(store: &Store, subject: &str, references: &[Reference], with_deleted: bool) -> std::result::Result<Vec<Dependency>, String> {
     let mut dependencies = Vec::new();
     let mut seen = HashMap::new();
@@ -141,7 +140,7 @@ fn resolve(store: &Store, subject: &str, references: &[Reference], with_deleted:
     Ok(dependencies)
 }
 
-/// The schemas that were parsed last. A key has all that the parser sees, so no entry goes stale.
+/// Recently parsed schemas. The key is the parser's whole input, so no entry goes stale.
 pub(crate) struct Cache {
     generation_entries: usize,
     generations: Mutex<Generations>,

@@ -1,4 +1,4 @@
-//! The records of one change.
+//! The records that one registry change writes to the topic.
 //!
 //! Invariant: the store is consistent after each of them, because a write can be cut short.
 
@@ -13,7 +13,7 @@ use crate::store::version::Version;
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     records: Vec<Record>,
-    /// The contexts whose highest id loses a version.
+    /// The contexts in which a version with the highest id is being removed.
     contexts_to_mark: Vec<String>,
 }
 
@@ -47,7 +47,7 @@ impl Plan {
         }
     }
 
-    /// Returns the records, after a mark for each highest id that compaction could otherwise erase.
+    /// Returns the records, preceded by a marker for each highest id that compaction could erase.
     /// That includes ids which another registry has deleted, so an empty plan can have records too.
     pub(crate) fn into_records(mut self, store: &Store) -> Vec<Record> {
         self.contexts_to_mark.extend(store.unmarked_contexts().map(str::to_owned));

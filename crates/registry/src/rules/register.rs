@@ -16,10 +16,9 @@ use crate::store::version::{Content, Version};
 pub(crate) struct Registration {
     pub(crate) subject: String,
     pub(crate) content: Content,
-    /// The id of an import.
+    /// The explicit id, in IMPORT mode.
     pub(crate) id: Option<i32>,
-    /// The number that the version must get. A negative one asks for the next number, even if a
-    /// version before the latest has the schema.
+    /// The required version number. Negative means the next one, even if an older version matches.
     pub(crate) version: Option<i32>,
     pub(crate) normalize: bool,
     /// Whether the check of compatibility is skipped.
@@ -39,8 +38,8 @@ impl Registration {
         Ok(())
     }
 
-    /// Returns the version that makes the registration unnecessary. Producers register their schema
-    /// at every start, and get this answer without a leader and in every mode.
+    /// Finds an existing version with this schema. This needs no leader and works in every mode,
+    /// because producers register at every startup.
     pub(crate) fn existing(&self, schemas: Schemas<'_>) -> Result<Option<Version>> {
         if self.content.is_blank() || schemas.read().config(&self.subject).adds_to_schemas() {
             return Ok(None);
@@ -156,8 +155,7 @@ fn add_records(store: &Store, new: &Version, plan: &mut Plan) {
     }
     plan.put_version(store, new);
 
-    // The new version replaces the soft-deleted ones with its id. They go after it has come, so
-    // that the id can be read wherever the write ends.
+    // Remove soft-deleted versions with this id last, so that it survives an interrupted write.
     let is_replaced =
         |old: &&Arc<Version>| old.deleted && old.id == new.id && old.number < new.number && store.referrers(old).next().is_none();
     let replaced: Vec<_> = store.versions(&new.subject).filter(is_replaced).collect();

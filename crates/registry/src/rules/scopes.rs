@@ -55,7 +55,7 @@ pub(crate) fn delete_config(store: &Store, scope: &str, plan: &mut Plan) -> Resu
     Ok(config)
 }
 
-/// Sets the mode of this name, or removes the scope's own.
+/// Sets the scope's mode to `name`, or removes it if that is `None`.
 pub(crate) fn set_mode(store: &Store, scope: &str, name: Option<&str>, force: bool, plan: &mut Plan) -> Result<()> {
     check_name(scope)?;
     let mode = name.map(|name| Mode::from_name(name).ok_or_else(invalid_mode)).transpose()?;
@@ -78,7 +78,7 @@ pub(crate) fn invalid_mode() -> ApiError {
     ApiError::new(42204, "Invalid mode. Valid values are READWRITE, READONLY, IMPORT and FORWARD.")
 }
 
-/// Frees the ids and numbers of the soft-deleted versions, which must be all that the scope has.
+/// Hard-deletes the scope's soft-deleted versions to free their ids. Fails if any is live.
 fn clear_for_import(store: &Store, scope: &str, plan: &mut Plan) -> Result<()> {
     if store.versions_in(scope).any(|version| !version.deleted) {
         return Err(ApiError::not_permitted("Cannot import since found existing subjects"));
@@ -92,7 +92,7 @@ fn clear_for_import(store: &Store, scope: &str, plan: &mut Plan) -> Result<()> {
     Ok(())
 }
 
-/// Returns the mode as it was. With `recursive`, the subjects of a context lose theirs too.
+/// Returns the previous mode. With `recursive`, also removes the modes of a context's subjects.
 pub(crate) fn delete_mode(store: &Store, scope: &str, recursive: bool, plan: &mut Plan) -> Result<Option<Mode>> {
     let mode = store.own_mode(scope);
     if mode.is_none() && !recursive {

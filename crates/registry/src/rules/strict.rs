@@ -1,4 +1,4 @@
-//! What `validateFields` asks of a new schema by itself.
+//! The extra checks that `validateFields` applies to a new schema.
 
 use std::collections::HashMap;
 
@@ -25,7 +25,7 @@ fn check_property_names(text: &str) -> Result<(), SchemaError> {
     }
 }
 
-/// Builds the messages from only those dependencies to which imports lead.
+/// Builds the Protobuf messages using only the dependencies that are actually imported.
 fn check_messages(text: &str, dependencies: &[Dependency]) -> Result<(), SchemaError> {
     if !text.lines().any(|line| line.starts_with("message ")) {
         return Ok(());

@@ -11,7 +11,6 @@ use super::parser::{self, Schemas};
 use crate::store::Store;
 use crate::store::version::{Content, Version};
 
-/// What a request wants done to the tags of its schema.
 pub(crate) struct Tagging {
     pub(crate) added: Vec<Tagged>,
     pub(crate) removed: Vec<Tagged>,
@@ -20,12 +19,12 @@ pub(crate) struct Tagging {
 }
 
 impl Tagging {
-    /// Returns whether the request names any tags.
+    /// Returns whether the request adds or removes tags.
     pub(crate) fn edits(&self) -> bool {
         !self.added.is_empty() || !self.removed.is_empty()
     }
 
-    /// Returns the version whose tags the schema gets, unless it certainly has none.
+    /// Returns the version to propagate tags from, if it may have any.
     pub(crate) fn source(&self, store: &Store, subject: &str) -> Option<Arc<Version>> {
         let propagates = self.propagates && !store.mode(subject).imports();
         propagates.then(|| store.version(subject, -1, false)).flatten().filter(|latest| may_have_tags(&latest.content)).cloned()
@@ -41,7 +40,7 @@ impl Tagging {
         let Some(source) = source else { return Ok(()) };
         let mut propagated = of_version(schemas, &source)?;
         if content.schema_type == SchemaType::Avro.name() && !content.references.is_empty() {
-            // The tags of a record that the schema refers to come with it, and are not in its text.
+            // Tags of referenced records come with the reference, and are not in this text.
             let own: HashSet<Tagged> = find(&*schemas.parse_leniently(subject, content)?, content)?.into_iter().collect();
             propagated.retain(|tagged| !own.contains(tagged));
         }

@@ -25,7 +25,6 @@ impl Mode {
         }
     }
 
-    /// Returns the mode with this name in any case.
     pub(crate) fn from_name(name: &str) -> Option<Mode> {
         let all = [Mode::ReadWrite, Mode::ReadOnly, Mode::ReadOnlyOverride, Mode::Import, Mode::Forward];
         all.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name))
@@ -51,7 +50,7 @@ pub(crate) struct Config {
     pub(crate) validate_new_schemas: Option<bool>,
     validate_rules: Option<bool>,
     pub(crate) level: Option<Level>,
-    /// In upper case.
+    /// The compatibility policy, in upper case.
     pub(crate) policy: Option<String>,
     /// The property of the metadata that tells which versions must be compatible with each other.
     pub(crate) group: Option<String>,
@@ -62,7 +61,7 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    /// Takes over the fields that are there. One that is null is removed.
+    /// Updates the fields that are present. A null removes the field.
     pub(crate) fn update(&mut self, fields: Fields<'_>, level_field: &str) -> Result<(), String> {
         for (name, text) in [
             ("alias", &mut self.alias),

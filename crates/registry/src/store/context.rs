@@ -12,8 +12,8 @@ use super::version::{Content, Version};
 /// The versions of a subject by their numbers, with the soft-deleted ones.
 pub(crate) type Versions = BTreeMap<i32, Arc<Version>>;
 
-/// Orders the versions that hold one id: by the subject's bucket in a Java map, as Confluent's
-/// registry lists them, and then by subject and number. The first one answers for the id.
+/// Orders the versions of one id like Confluent: by the subject's Java hash bucket, then by subject
+/// and number. A lookup by id returns the first.
 type Rank = (usize, Arc<str>, i32);
 
 fn rank(subject: &Arc<str>, number: i32) -> Rank {
@@ -28,16 +28,16 @@ pub(crate) struct Context {
     pub(crate) highest_id: i32,
     /// The id in the context's [mark](super::records::Key::HighestId).
     pub(crate) marked_id: i32,
-    /// By qualified name. No entry is empty.
+    /// The versions by qualified subject name. No entry is empty.
     pub(super) subjects: BTreeMap<Arc<str>, Versions>,
     /// The versions that hold each id. No entry is empty.
     ids: HashMap<i32, BTreeMap<Rank, Arc<Version>>>,
-    /// The content that versions of one GUID and id share, and how many they are.
+    /// The shared content for each GUID and id, with its reference count.
     guids: BTreeMap<(Guid, i32), (Arc<Content>, usize)>,
 }
 
 impl Context {
-    /// Adds a version whose place is free.
+    /// Adds a version whose subject and number are not in use.
     pub(super) fn insert(&mut self, mut version: Version) {
         let (shared, count) = self.guids.entry((version.guid, version.id)).or_insert_with(|| (version.content.clone(), 0));
         *count += 1;
@@ -88,8 +88,7 @@ impl Context {
         self.ids.get(&id).into_iter().flat_map(BTreeMap::values)
     }
 
-    /// Returns the version of a subject that stands for an id: the latest, and a live one if there
-    /// is one.
+    /// Returns the subject's latest version with this id, preferring one that is not deleted.
     pub(crate) fn holder_in(&self, id: i32, subject: &str) -> Option<&Arc<Version>> {
         let (subject, _) = self.subjects.get_key_value(subject)?;
         let holders = self.ids.get(&id)?.range(rank(subject, i32::MIN)..=rank(subject, i32::MAX));

@@ -1,5 +1,4 @@
-//! The state that the records of `_schemas` build. Only [`Store::apply`] changes it, and it parses
-//! no schema.
+//! The in-memory state of `_schemas`. Only [`Store::apply`] changes it, and parses no schemas.
 
 pub(crate) mod config;
 pub(crate) mod context;
@@ -20,7 +19,6 @@ use self::records::Key;
 pub(crate) use self::settings::{SearchLimits, Settings};
 use self::version::Version;
 
-/// A subject and the number of a version.
 type Place = (String, i32);
 
 #[derive(Debug)]
@@ -49,7 +47,7 @@ pub(crate) struct Store {
 pub(crate) struct Counts {
     pub(crate) subjects: usize,
     pub(crate) versions: usize,
-    /// The ids of all contexts.
+    /// The number of schema ids in all contexts.
     pub(crate) schemas: usize,
 }
 
@@ -141,7 +139,7 @@ impl Store {
         }
     }
 
-    /// Keeps what later changes must know of a record that is skipped.
+    /// Recovers what it can from a skipped record, so that its id and version are not reused.
     fn salvage(&mut self, key: &[u8], key_json: &Value, value: Option<&[u8]>) {
         let Some(value) = value else {
             self.associations.remove(key);
@@ -224,12 +222,12 @@ impl Store {
         self.context(names::context_of(subject))
     }
 
-    /// Returns the contexts whose highest id no surviving record is sure to hold.
+    /// Returns the contexts whose highest id could be lost to compaction.
     pub(crate) fn unmarked_contexts(&self) -> impl Iterator<Item = &str> {
         self.unmarked.iter().map(String::as_str)
     }
 
-    /// Returns the other bytes under which the topic holds values of the key.
+    /// Returns the other serializations of this key that have values in the topic.
     pub(crate) fn spellings(&self, key: &Key) -> &[Vec<u8>] {
         self.spellings.get(key).map_or(&[], Vec::as_slice)
     }
@@ -286,14 +284,14 @@ impl Store {
         self.configs.get(scope)
     }
 
-    /// Returns a scope's own config, with the default level if it names none. The top level and the
-    /// global context always have one.
+    /// Returns a scope's own config, with the level defaulted. Always `Some` for top level and
+    /// global.
     pub(crate) fn own_config(&self, scope: &str) -> Option<Config> {
         let config = self.configs.get(scope).cloned().or_else(|| has_defaults(scope).then(Config::default))?;
         Some(self.with_level(config))
     }
 
-    /// Returns the config that holds in a scope.
+    /// Returns the effective config of a scope.
     pub(crate) fn config(&self, scope: &str) -> Config {
         self.with_level(match (self.configs.get(scope), self.configs.get("")) {
             (Some(own), Some(top)) => own.clone().inherit(top),
@@ -326,7 +324,7 @@ impl Store {
         self.modes.get(scope).copied().or(has_defaults(scope).then_some(Mode::ReadWrite))
     }
 
-    /// Returns the mode that holds in a scope.
+    /// Returns the effective mode of a scope.
     pub(crate) fn mode(&self, scope: &str) -> Mode {
         self.modes.get(scope).or_else(|| inherited(&self.modes, scope)).copied().unwrap_or(Mode::ReadWrite)
     }

@@ -14,7 +14,7 @@ use super::version::{Content, Version};
 
 const TENANT: &str = "default";
 
-/// What a record is about. A scope is a subject or a context, and "" is the top level.
+/// A record key. A scope is a subject or a context, and "" is the top level.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Key {
     Schema {

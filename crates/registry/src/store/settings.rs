@@ -1,4 +1,4 @@
-//! The part of a registry's configuration that concerns its rules and its answers.
+//! The registry settings that affect validation and responses.
 
 use ottla_schema::compatibility::Level;
 
@@ -14,8 +14,7 @@ pub(crate) struct Settings {
     pub(crate) validate_new_schemas: bool,
     /// `schema.reject.empty.subject`: whether the subjects "" and `*` are refused.
     pub(crate) reject_empty_subject: bool,
-    /// `schema.providers.reference.versions.strict`: whether a schema is refused if one name in its
-    /// references stands for two versions.
+    /// `schema.providers.reference.versions.strict`: reject a reference name with two versions.
     pub(crate) reference_versions_strict: bool,
     /// `schema.cache.size`: how many parsed schemas are kept at most.
     pub(crate) cache_size: usize,
@@ -31,7 +30,7 @@ pub(crate) struct Settings {
     pub(crate) group_id: String,
 }
 
-/// How many entries a list has at most.
+/// The page size limits of a list response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SearchLimits {
     /// For a request without a `limit`, or with one above `max`.

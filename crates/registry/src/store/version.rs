@@ -8,7 +8,7 @@ use ottla_schema::fields::Fields;
 use ottla_schema::identity::{Guid, Metadata, Reference, RuleSet};
 use serde_json::Value;
 
-/// All that an id stands for.
+/// The schema content that an id identifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Content {
     /// A topic can hold the types of Confluent's plugins, which are served but not parsed.
@@ -67,11 +67,10 @@ pub(crate) struct Version {
     pub(crate) id: i32,
     pub(crate) guid: Guid,
     pub(crate) content: Arc<Content>,
-    /// Whether it is soft-deleted.
+    /// Whether the version is soft-deleted.
     pub(crate) deleted: bool,
     /// The timestamp of its record, or `None` before it has one.
     pub(crate) timestamp: Option<i64>,
-    /// A hash that equivalent schemas share, from the first look-up that needed it. It spares every
-    /// later one the parsing of all versions of the subject.
+    /// A cached hash that equivalent schemas share, so that lookups need not parse every version.
     pub(crate) shape: OnceLock<u64>,
 }

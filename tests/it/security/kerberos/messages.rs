@@ -13,7 +13,7 @@ use super::*;
 
 const NO_LAYER: &[u8] = b"\x01\0\0\0";
 
-/// Begins as Java's client does, which asks for no proof from the broker.
+/// Starts the exchange like Java's client, without mutual authentication.
 async fn start(realm: &Realm, user: &str) -> (Initiator, Vec<u8>) {
     let config = Arc::new(Config::parse(&realm.kdc.krb5_conf()).expect("valid"));
     let source = Source::Password { principal: Principal::parse(user, Some(REALM)).expect("valid"), password: SECRET.to_owned() };

@@ -1,5 +1,4 @@
-//! Logins by Kerberos, with a KDC of the test's own. Clients are programs, because the environment
-//! names krb5.conf.
+//! Kerberos tests with a test KDC. Clients are subprocesses, as the environment selects krb5.conf.
 
 mod clients;
 mod listeners;
@@ -77,7 +76,7 @@ fn jaas(options: &str) -> String {
     format!("sasl.jaas.config={MODULE} {options};")
 }
 
-/// Returns the name under which the broker has let the last client in.
+/// Returns the principal name of the last authenticated client.
 fn last_user(node: &Secured) -> String {
     let log = std::fs::read_to_string(node.dir.path().join("log")).expect("the log");
     let (_, rest) = log.rsplit_once("has logged in by GSSAPI as \"").expect("a login");

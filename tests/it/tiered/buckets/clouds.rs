@@ -1,4 +1,4 @@
-//! What a bucket makes of servers that refuse, hang or answer wrongly.
+//! Tests of the object store client against servers that fail, hang or respond incorrectly.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! Keys, tokens and roles. Every address that a test could ask is that of its mock.
+//! Tests of object store keys, tokens and roles. All endpoints point to a local mock.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::mock::{EMPTY_LIST, Mock, refusal, response};
 const KEYS: &str = r#"{"AccessKeyId":"GRANTED","SecretAccessKey":"s","Token":"session","Expiration":"2999-01-01T00:00:00Z"}"#;
 const TOKEN: &str = r#"{"access_token":"GRANTED","expires_in":"3600"}"#;
 
-/// Plays all services that give out credentials, and a store without buckets.
+/// Starts a mock of all credential services, and of a store without buckets.
 fn cloud() -> Mock {
     Mock::start(|request| {
         let routes = [

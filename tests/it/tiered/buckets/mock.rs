@@ -9,7 +9,7 @@ use ottla_object_storage::{Bucket, Error};
 pub(super) const S3: &str = "url=s3://b s3.endpoint.url={} aws.access.key.id=ID aws.secret.access.key=s3cret aws.session.token=s3cret";
 pub(super) const GCS: &str = r#"url=gs://b gcs.endpoint.url={} gcs.credentials.json={"access_token":"s3cret"}"#;
 pub(super) const AZURE: &str = "url=az://b azure.endpoint.url={} azure.sas.token=sv=1&sig=s3cret";
-/// It reads as an empty list of each cloud.
+/// A body that parses as an empty listing for every cloud provider.
 pub(super) const EMPTY_LIST: &str = "<ListBucketResult><Blobs/></ListBucketResult>";
 
 pub(super) struct Mock {
@@ -70,7 +70,7 @@ pub(super) fn refusal(status: u16, code: &str) -> String {
     response(status, &format!("<Error><Code>{code}</Code></Error>"))
 }
 
-/// Opens a store with settings after `storage.`, which blanks separate.
+/// Opens a store from space-separated settings, without their `storage.` prefix.
 pub(super) fn open(settings: &str) -> Result<(Bucket, Vec<String>), Error> {
     let pairs = settings.split_whitespace().map(|setting| setting.split_once('=').unwrap());
     Bucket::from_settings(&pairs.map(|(key, value)| (format!("storage.{key}"), value.to_owned())).collect())

@@ -1,4 +1,4 @@
-//! Uploads in parts: how many are under way, their order, and their checksums.
+//! Tests of multipart uploads: concurrency, order and checksums.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,7 +29,7 @@ fn with_header(header: &str) -> String {
     response(200, "").replacen("\r\n", &format!("\r\n{header}\r\n"), 1)
 }
 
-/// Answers the parts as told, and accepts all else.
+/// Starts a mock that passes part uploads to `answer`, and accepts all other requests.
 fn store(mut answer: impl FnMut(&str) -> String + Send + 'static) -> Mock {
     Mock::start(move |request| if request.starts_with("PUT") { answer(request) } else { response(200, ACCEPTED) })
 }

@@ -1,4 +1,4 @@
-//! What all stores do alike, and the bad days of a directory.
+//! Tests of behavior common to all stores, and of directory store failures.
 
 use std::time::SystemTime;
 

@@ -1,4 +1,4 @@
-//! The objects in a bucket: what is written, what is noticed in them, and the tools that read them.
+//! Tests of the remote object formats, corruption detection and the tools that read them.
 
 mod storage;
 mod tools;
@@ -140,7 +140,7 @@ fn snapshot(open: &BTreeMap<i64, i64>) -> Bytes {
     Bytes::from([vec![0, 1], crc32c::crc32c(&entries).to_be_bytes().to_vec(), entries].concat())
 }
 
-/// Removes our fields from all manifests, which leaves what the plug-in would have written.
+/// Removes ottla's fields from all manifests, leaving what Aiven's plug-in would write.
 async fn as_the_plug_in(storage: &RemoteStorage) {
     let bucket = storage.bucket();
     for object in bucket.list("").await.expect("listed").iter().filter(|object| object.key.ends_with("manifest")) {

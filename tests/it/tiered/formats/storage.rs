@@ -1,4 +1,4 @@
-//! Uploads and reads against a store in memory, which fails and lies on demand.
+//! Tests of uploads and reads against an in-memory store with injected errors and corruption.
 
 use std::time::Duration;
 
@@ -206,7 +206,7 @@ async fn damage_on_the_disk_does_not_reach_the_bucket() {
         assert!(matches!(result, Err(RemoteError::LocalDamage { .. })), "{result:?}");
         assert!(memory.objects().is_empty());
     }
-    // An index that does not fit is only replaced.
+    // An inconsistent index is rebuilt instead of failing the upload.
     let (storage, (segment, mut data)) = (open(&memory, ""), log.segment(0..4));
     data.offset_index = Bytes::from_static(&[0, 0, 0, 1, 0, 0, 0, 9]);
     data.time_index = Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 3]);
@@ -288,7 +288,7 @@ async fn reading_ahead_grows_with_what_was_read_up_to_its_limit() {
         storage.read(&segment, offset, 40, 1, true).await.unwrap();
         chunks.push(storage.stats().misses - 2);
     }
-    // Each read has 0.29 chunks. Three times their sum is asked for, but at most four chunks more.
+    // Each read is 0.29 chunks. Prefetch is three times the total so far, up to four extra chunks.
     assert_eq!(chunks, [1, 2, 3, 4, 5, 6, 7, 7, 7, 7, 8, 8]);
 }
 

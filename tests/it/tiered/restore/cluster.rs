@@ -1,4 +1,4 @@
-//! A cluster that has lost its disks comes back.
+//! Tests of restoring a cluster that has lost its disks.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! A deleted topic comes back into its running cluster.
+//! Tests of restoring a deleted topic into its running cluster.
 
 use std::collections::BTreeMap;
 

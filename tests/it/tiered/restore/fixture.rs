@@ -50,12 +50,12 @@ pub(super) fn restore(tiered: &Tiered, options: &str) -> Value {
     serde_json::from_str(&succeeded(try_restore(tiered, &format!("--yes {options}")))).expect("JSON")
 }
 
-/// Waits until a dry run says what `holds` waits for.
+/// Waits until the report of a dry run satisfies `holds`.
 pub(crate) fn await_backup(tiered: &Tiered, options: &str, holds: impl Fn(&Value) -> bool) -> Value {
     eventually("a backup", || serde_json::from_slice(&try_restore(tiered, &format!("--dry-run {options}")).stdout).ok().filter(&holds))
 }
 
-/// Returns the offsets that a report states for partition 0, unless the bucket has only its end so far.
+/// Returns the reported offset range of partition 0, unless the bucket has only its end so far.
 pub(crate) fn stated(report: &Value, topic: &str) -> Range<i64> {
     let found = report["partitions"].as_array().expect("a list").iter().find(|it| it["topic"] == topic && it["partition"] == 0);
     let is_only_local = report["notInBucket"]["topics"].as_array().expect("a list").contains(&json!(topic));
@@ -85,7 +85,7 @@ pub(super) fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files(dir).into_iter().map(|path| (path.clone(), std::fs::read(path).expect("read"))).collect()
 }
 
-/// Clients that a test calls without being asynchronous itself.
+/// Blocking wrappers around the async clients.
 pub(crate) struct Clients {
     pub(super) runtime: Runtime,
     pub(super) servers: String,
@@ -186,8 +186,7 @@ pub(super) fn loss(report: &Value, topic: &str) -> (i64, bool) {
     (row["lostOffsets"].as_i64().expect("a count"), row["mayHaveLostMore"].as_bool().expect("a flag"))
 }
 
-/// Has the leader of `state` replace all pieces of its backup, as after a compaction. Returns the record
-/// that is written for that.
+/// Makes the leader of `state` rewrite its whole backup. Returns the record that triggers it.
 pub(super) fn rewrite_backup(tiered: &Tiered, number: i64) -> BTreeMap<i64, i64> {
     let report = await_backup(tiered, "", |it| stated(it, "state").end > 0);
     let folder = tiered.store().join(format!("ottla/backup/logs/{}", row(&report, "state", 0)["topicId"].as_str().expect("an id")));

@@ -11,8 +11,7 @@ use super::fixture::{
 };
 use crate::tiered::fixture::Tiered;
 
-/// Fills two brokers, takes their disks, and restores the controller. Returns the new cluster's id, and
-/// the records of `state`.
+/// Wipes two filled brokers and restores the controller. Returns the new id and `state`'s records.
 fn lost_cluster(tiered: &mut Tiered) -> (Uuid, BTreeMap<i64, i64>) {
     tiered.create("t", "1:2", &[]);
     tiered.produce("t", 0..25);

@@ -57,7 +57,7 @@ fn request(reading: Reading) -> Request {
     }
 }
 
-/// Returns where `state` ends, which the restore has compared with its log.
+/// Runs the restore, and returns the verified end offset of `state`.
 async fn install(store: &Store, mut plan: Plan, is_copy: bool) -> i64 {
     let dir = tempfile::tempdir().expect("a directory");
     let node = |id: i32| {
@@ -91,7 +91,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
             }
         }
         memory.clear_faults();
-        // It changes between the plan and the download, as while the user is asked.
+        // The bucket changes between plan and download, as it can during the confirmation prompt.
         for is_copy in [true, false] {
             put(&memory, &first);
             let mut plan = Plan::make(&store, &request(Reading::Least)).await.expect("a plan");

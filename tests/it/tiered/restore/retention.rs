@@ -22,8 +22,7 @@ const TIMERS: [&str; 5] = [
     "rlmm.config.remote.log.metadata.topic.num.partitions=3",
 ];
 
-/// Puts 30 records into the bucket for `t`, which has the brokers' retention, and as many for
-/// `control`, which has its own.
+/// Uploads 30 records each for `t` (broker default retention) and `control` (its own retention).
 fn fill(tiered: &Tiered, assignment: &str) {
     for topic in ["t", "control"] {
         tiered.create(topic, assignment, &[]);

@@ -13,8 +13,8 @@ use super::fixture::{
 };
 use crate::tiered::fixture::{EARLIEST, Tiered, value};
 
-/// The record of a password begins with the length of the name, the name and the mechanism. The list
-/// of withheld secrets can end with the last two.
+/// Byte patterns of secrets. A SCRAM record starts with name length, name and mechanism. The length
+/// is needed because the list of withheld secrets can end with the other two.
 const SECRETS: [&str; 3] = ["\u{6}alice\u{1}", "open-sesame", "0000777"];
 
 fn mentions(dir: &Path, text: &str) -> bool {
@@ -25,8 +25,7 @@ fn assert_no_secrets(tiered: &Tiered) {
     SECRETS.iter().for_each(|secret| assert!(!mentions(&tiered.store(), secret), "the bucket has {secret:?}"));
 }
 
-/// Restores a node with all kinds of metadata. Returns the report, and whether the bucket shows the
-/// name of a principal in an ACL.
+/// Restores all kinds of metadata. Returns the report, and whether the bucket exposes a principal.
 fn restore_metadata(tiered: &mut Tiered) -> (Value, bool) {
     let described = |tiered: &Tiered| {
         ["kafka-acls --list", "kafka-configs --describe --topic local", "kafka-configs --describe --client app"]

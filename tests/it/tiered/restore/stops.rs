@@ -36,7 +36,7 @@ fn a_clean_stop_stores_all_and_counts_what_stays_on_the_disk() {
     assert_eq!(["slow", "prompt", "state"].map(|topic| stated(&stopped, topic)), [0..10, 0..15, 0..6]);
     assert_eq!(["slow", "prompt", "state"].map(|topic| loss(&stopped, topic)), [(5, false), (0, false), (0, false)]);
 
-    // The next start takes that back before it serves a client.
+    // The next start clears the clean shutdown marker before it serves clients.
     tiered.start_node(1);
     lose_disks(&mut tiered, &[1]);
     let report = restore_and_start(&mut tiered, &[1]);

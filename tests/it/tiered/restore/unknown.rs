@@ -21,8 +21,7 @@ fn assert_has_grown(tiered: &Tiered) {
     assert_eq!(eventually("a record of the second partition", second), (0, value(0)));
 }
 
-/// Starts a node with the topic `t`. Returns a function that sets the stopped node's backup of the
-/// metadata back to now.
+/// Starts a node with topic `t`. The returned function rolls its metadata backup back to now.
 fn start() -> (Tiered, impl Fn()) {
     let mut tiered = Tiered::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
@@ -89,7 +88,7 @@ fn a_restored_cluster_leaves_an_unknown_topic_in_the_bucket() {
     tiered.start_node(1);
     assert_eq!(unknown[0]["topic"], "late");
 
-    // Not even a new topic of its name takes it along.
+    // Not even a new topic with the same name causes its deletion.
     tiered.fill("late", "1");
     tiered.tool("kafka-topics --delete --topic late");
     tiered.await_log(1, "deleted the remote segments of the deleted topic late");

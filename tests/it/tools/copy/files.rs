@@ -1,4 +1,4 @@
-//! Files: what is extended, resumed and refused, and the file of the first release that wrote one.
+//! Tests of copy files: extending, resuming, rejecting, and the first release's format.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -42,7 +42,7 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
     for words in ["t --to-file g", "t --to-file g --overwrite"] {
         refused(copy(words), "g.partial is not an unfinished copy of this topic; move it away").await;
     }
-    // An empty partial file passes neither its mode nor its links on.
+    // The result inherits neither the mode nor the links of an empty partial file.
     let open = dir.path().join("open");
     fs::write(&open, "").and_then(|()| fs::set_permissions(&open, fs::Permissions::from_mode(0o666))).unwrap();
     fs::hard_link(&open, dir.path().join("h.partial")).unwrap();

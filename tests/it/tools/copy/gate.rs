@@ -1,5 +1,4 @@
-//! A proxy in front of a broker that stops a chosen Produce request, so that a test can kill its
-//! sender, lose it, or let it land late.
+//! A proxy that holds a chosen Produce request, so that a test can drop it or deliver it late.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};

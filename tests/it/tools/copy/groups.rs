@@ -1,4 +1,4 @@
-//! A group's offsets from another group.
+//! Tests of copying offsets from one group to another.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};

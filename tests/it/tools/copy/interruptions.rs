@@ -21,7 +21,7 @@ fn until_held(gate: &Gate, mut copy: Call, passing: u64) -> (Child, Held) {
     (child, gate.held())
 }
 
-/// Fills a topic with batches of ten records, of which the topic's limit does not take two.
+/// Fills a topic with ten-record batches, two of which together exceed its size limit.
 fn fill(gate: &Gate, topic: &str, partitions: i32, batches: i64) {
     let mut connection = gate.broker.connect();
     connection.create_topic_with(topic, partitions, &[FOR_EVER, ("max.message.bytes", "8000")]);
@@ -112,7 +112,7 @@ async fn a_late_request_cannot_take_the_place_of_other_records() {
     let all = read(&mut connection, "source", 0, 0);
     let (mut child, late) = until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 2);
     child.kill().await.unwrap();
-    // The records in doubt are gone, and those after them must not get their numbers.
+    // The in-doubt records are deleted, and later ones must not reuse their sequence numbers.
     trim(dir.path(), &gate.broker, "source", 40).await;
     refused(copy(dir.path(), &gate.broker, "source target"), "no longer has offsets 20 to 39 of partition 0").await;
     let (child, held) = until_held(&gate, copy(dir.path(), &gate.broker, "source target --allow-gaps"), 1);

@@ -21,7 +21,7 @@ use test_support::connection::Connection;
 
 use super::{at, done};
 
-/// The time of the first record. It is long ago, so the topics of these tests keep records for ever.
+/// The first record's timestamp. It is old, so these topics have unlimited retention.
 const LONG_AGO: i64 = 1_600_000_000_000;
 const FOR_EVER: (&str, &str) = ("retention.ms", "-1");
 
@@ -65,7 +65,7 @@ fn read(connection: &mut Connection, topic: &str, partition: i32, from: i64) -> 
     }
 }
 
-/// Holds that a partition has exactly these records, at offsets from 0 on.
+/// Asserts that a partition has exactly these records, from offset 0.
 #[track_caller]
 fn assert_has(connection: &mut Connection, topic: &str, partition: i32, expected: &[Record]) {
     let found = read(connection, topic, partition, 0);

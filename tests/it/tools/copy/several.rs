@@ -10,7 +10,7 @@ use super::{FOR_EVER, LONG_AGO, assert_has, commit, committed, copy, json, read,
 use crate::broker::transactions::Producer;
 use crate::tools::{at, done, refused};
 
-/// A mistake in the arguments has a second line, about `--help`.
+/// Asserts a usage error, which has a second line that points to `--help`.
 async fn misused(mut call: Call, words: &str) {
     let output = call.output().await;
     let said = String::from_utf8_lossy(&output.stderr);

@@ -30,7 +30,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
             Does::Select | Does::Describe => return Err(Cause::Invalid.because("a statement that shows rows must run alone")),
             Does::Drop(name) | Does::Connector(Some(name)) => dropped.push(name.clone()),
             Does::DropWithTopic(name) => {
-                // The catalog would name no topic, or that of an older source with this name.
+                // The catalog lacks this source so far, or has an older one of the same name.
                 if statements[..at].iter().any(|earlier| matches!(&earlier.does, Does::Declare { source, .. } if source == name)) {
                     let problem =
                         Cause::Invalid.because(format!("the script creates {name}, so no preview can tell which topic it deletes"));
@@ -52,7 +52,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
     }
     let rest = call.clients().sql().await.map_err(|problem| match problem.cause {
         Cause::Absent if statements.iter().all(|step| step.is_declaration()) => {
-            problem.advise("put a SELECT after the declarations, which then hold for it, or run 'ottla serve --with all'")
+            problem.advise("put a SELECT after the declarations, which then apply to it, or run 'ottla serve --with all'")
         }
         _ => problem,
     })?;

@@ -1,5 +1,4 @@
-//! The SQL editor. A script is cut into `statements`. A `query` is answered by the `server` or from
-//! the `topics`, in the form of `rows`, and only a server makes `changes`.
+//! The SQL editor. Queries run on a SQL server or directly on topics. Changes need a server.
 //!
 //! Invariant: the console parses each statement and sends it alone. So a statement cannot do what
 //! the console's own routes refuse: a change while it is read-only, a connector without

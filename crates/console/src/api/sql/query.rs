@@ -1,4 +1,4 @@
-//! Gives a statement that only reads to the server or to the topics, by the rule of `ottla sql`.
+//! Routes a read-only statement to the SQL server or to the topics, like `ottla sql`.
 
 use ottla_sql_language::ast::{Listing, Statement};
 use ottla_sql_language::parse_statement;

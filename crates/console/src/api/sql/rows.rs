@@ -11,39 +11,38 @@ use crate::call::Events;
 use crate::fields::text_in;
 use crate::problem::Result;
 
-/// The time between two events.
 pub(super) const TICK: Duration = Duration::from_millis(200);
 pub(super) const MAX_ROWS: usize = 1000;
-/// For the cells of a result, each with [`CELL_OVERHEAD`].
+/// The size limit of a result. Each cell is counted with [`CELL_OVERHEAD`].
 const MAX_BYTES: usize = 4 << 20;
 const CELL_OVERHEAD: usize = 64;
 const MAX_CELL_BYTES: usize = 2000;
 const MAX_REMARKS: usize = 50;
 
-/// Who answers a statement.
+/// Where a statement is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Server,
     Topics,
-    /// The topics, with the columns of the server, which has refused the query.
+    /// On the topics with the server's column definitions, because the server rejected the query.
     StandIn,
 }
 
-/// Gathers a result until its next event.
+/// Buffers query results between server-sent events.
 pub(super) struct Answer {
     origin: Origin,
     pub(super) columns: Value,
     rows: Vec<Value>,
     warnings: Vec<Value>,
     notices: Vec<Value>,
-    /// What all events so far have had.
+    /// Totals over all events so far.
     row_count: usize,
     bytes: usize,
     remark_count: usize,
-    /// The number of a push query's rows that came too fast.
+    /// The number of push query rows that were dropped by the rate limit.
     pub(super) skipped: usize,
     pub(super) is_cut: bool,
-    /// What the query is busy with.
+    /// The query's current status message.
     pub(super) progress: Option<String>,
 }
 
@@ -64,7 +63,7 @@ impl Answer {
         }
     }
 
-    /// Adds a row of a result that has an end. `cells` is called only while there is room.
+    /// Adds a row of a bounded result. `cells` is called only below the size limits.
     pub(super) fn add(&mut self, cells: impl FnOnce() -> Vec<Value>) {
         self.is_cut |= self.row_count == MAX_ROWS || self.bytes >= MAX_BYTES;
         if !self.is_cut {

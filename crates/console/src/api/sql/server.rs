@@ -1,4 +1,4 @@
-//! Asks a SQL server, over ksqlDB's REST interface.
+//! The client for a SQL server's ksqlDB REST API.
 
 use std::collections::VecDeque;
 
@@ -16,14 +16,14 @@ use crate::problem::{Cause, Result};
 use crate::records::secrets::hide_in;
 use crate::rest::{Lines, Rest};
 
-/// The most rows in an event of a push query. Its first events have its backlog, and so may have more.
+/// The maximum rows per push query event. The first events, with the backlog, may have more.
 const LIVE_ROWS: usize = 50;
 
 pub(super) fn properties(call: &Call) -> Result<Value> {
     Ok(if call.flag("fromStart")? { json!({"auto.offset.reset": "earliest"}) } else { json!({}) })
 }
 
-/// Returns the answer to a statement that only reads.
+/// Runs a read-only statement and returns its result.
 async fn describe(rest: &Rest, text: &str) -> Result<Value> {
     let answer = rest.ask(Method::POST, "/ksql", &json!({"ksql": text})).await?;
     Ok(items_in(&answer).first().cloned().unwrap_or_default())
@@ -41,7 +41,7 @@ pub(crate) async fn catalog(call: &Call) -> Result<Value> {
     Ok(json!({"sources": sources, "queries": items_in(&queries["queries"]).iter().map(query).collect::<Value>()}))
 }
 
-/// Returns what decides whether the server or the topics answer a query.
+/// Fetches the server's catalog, which determines where a query runs.
 pub(super) async fn sources(rest: &Rest) -> Result<ServerCatalog> {
     let request = json!({"ksql": ServerCatalog::STATEMENTS});
     let (info, described) = tokio::try_join!(rest.get("/info"), rest.ask(Method::POST, "/ksql", &request))?;
@@ -57,7 +57,6 @@ pub(super) async fn send_description(rest: &Rest, text: &str, events: &Events) -
     answer.send(events, true).await
 }
 
-/// Starts a query, unless the server refuses it.
 pub(super) async fn start(call: &Call, rest: &Rest, text: &str) -> Result<Lines> {
     let request = json!({"sql": text, "properties": properties(call)?});
     rest.stream("/query-stream", "application/vnd.ksqlapi.delimited.v1", &request).await

@@ -1,4 +1,4 @@
-//! Cuts a script into statements, and tells what each does.
+//! Splits a SQL script into statements and classifies them.
 
 use ottla_sql_language::ast::{Identifier, Properties, Statement};
 use ottla_sql_language::standard::parse_query;
@@ -16,18 +16,17 @@ pub(super) enum Does {
     Select,
     Describe,
     Change,
-    /// It writes to the stream or table with this name.
+    /// Writes to the named stream or table.
     Insert(String),
-    /// It creates a stream or a table on a topic.
+    /// Creates a stream or table on a topic.
     Declare {
         source: String,
         topic: String,
     },
-    /// It deletes what has this name.
+    /// Drops the named object.
     Drop(String),
-    /// It deletes the stream or table with this name, and its topic.
     DropWithTopic(String),
-    /// It creates a connector, or drops the one with this name.
+    /// Creates a connector, or drops the named one.
     Connector(Option<String>),
 }
 
@@ -71,7 +70,7 @@ fn judge(statement: &Statement) -> Result<Does> {
 
 /// Puts a message on one line, and drops its copy of the statement, which the editor has.
 pub(super) fn tidied(mut problem: Problem) -> Problem {
-    // It may quote the names of fields, which any producer can choose.
+    // The message may quote field names, which are untrusted producer input.
     let message = without_links(&inert::escaped(&problem.message, &['\n']));
     let lines = message.lines().take_while(|line| !line.starts_with("Statement: "));
     let ended = |line: &str| format!("{line}{}", if line.ends_with(['.', '?', '!', ':', ',', ';']) { "" } else { "." });
@@ -79,7 +78,7 @@ pub(super) fn tidied(mut problem: Problem) -> Problem {
     problem
 }
 
-/// Returns the problem of a refusal whose place refers to the script.
+/// Converts a SQL error whose position refers to `script`.
 pub(super) fn refused(error: &SqlError, script: &str) -> Problem {
     let units = |bytes: u32| script[..script.floor_char_boundary(bytes as usize)].encode_utf16().count();
     let mut problem = tidied(Cause::Invalid.because(&error.message));
@@ -89,7 +88,7 @@ pub(super) fn refused(error: &SqlError, script: &str) -> Problem {
 
 /// One statement of a script.
 pub(super) struct Step {
-    /// With its semicolon.
+    /// The statement's text, including its semicolon.
     pub(super) text: String,
     pub(super) does: Does,
     /// Where it begins in the script, in bytes.
@@ -97,13 +96,12 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// Returns whether it only gives columns to a topic, or a name to a type.
+    /// Returns whether the statement only declares a topic's columns or a type name.
     pub(super) fn is_declaration(&self) -> bool {
         matches!(parse_statement(&self.text, &AnyType), Ok(Statement::CreateSource(_) | Statement::CreateType { .. }))
     }
 
-    /// Returns the text after blanks in the place of what precedes it, so that the place of an
-    /// error refers to the script.
+    /// Returns the statement, left-padded so that error positions match the script.
     pub(super) fn in_place(&self, script: &str) -> String {
         in_place(&self.text, &script[..self.start])
     }
@@ -138,15 +136,14 @@ fn does(piece: &Piece<'_>, script: &str) -> Result<Does> {
     Err(refused(&error, script))
 }
 
-/// Returns the name in a `DESCRIBE`, with the text to which its place refers.
+/// Returns the name in a `DESCRIBE`, and the text to which its position refers.
 pub(super) fn described_topic(statement: &str) -> Option<(Identifier, String)> {
     let text = with_quoted_topics(statement);
     let Statement::Describe { name, .. } = parse_statement(&text, &AnyType).ok()? else { return None };
     Some((name, text))
 }
 
-/// Returns a query on a topic. The name has quotes only if it needs them, because a quoted name
-/// would not find a server's stream of the same name.
+/// Builds a query on a topic. Quotes are used only if needed, as they would miss a server's stream.
 pub(crate) fn first_rows_of(topic: &str) -> String {
     let query = |name: &str| format!("SELECT * FROM {name} LIMIT 100;");
     let is_read_whole = sources_in(&query(topic)).is_some_and(|names| matches!(&names[..], [name] if Topics::stands_for(name, topic)));

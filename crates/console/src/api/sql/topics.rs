@@ -1,7 +1,7 @@
 //! Answers an ad-hoc query from the topics, in the console's own process.
 //!
-//! Invariant: a query reads with its visitor's login, and sees a record only without its secrets.
-//! Invariant: a query has limits on all that it shares with the console and a broker beside it.
+//! Invariant: a query uses the user's credentials, and sees only redacted records.
+//! Invariant: all resources that a query shares with the console or a broker are limited.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -31,15 +31,15 @@ const MAX_WRITTEN_BYTES: u64 = 2 << 30;
 const MAX_TIME: Duration = Duration::from_secs(120);
 const BEYOND_LIMITS: &str = "choose fewer records with WHERE, or run the query with 'ottla sql'";
 
-/// The queries of all clusters and visitors. Each principal has a smaller limit in its `Clients`.
+/// Limits concurrent queries globally. Each principal has a smaller limit in its `Clients`.
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
 type Turn = (OwnedSemaphorePermit, SemaphorePermit<'static>);
 
-/// The topics for one statement. It has its own connections, and so knows each new partition.
+/// Reads topics for one statement, on fresh connections so that it sees new partitions.
 pub(super) struct Reader<'a> {
     call: &'a Call,
-    /// Only `drop` takes them.
+    /// `None` only during `drop`.
     topics: Option<Topics>,
     turn: Option<Turn>,
     has_hidden: Arc<AtomicBool>,
@@ -97,7 +97,7 @@ impl<'a> Reader<'a> {
                     biased;
                     () = &mut deadline => break Err(Cause::Limit.because("the query was stopped after 2 minutes").advise(BEYOND_LIMITS)),
                     outcome = &mut work => break outcome,
-                    // Waiting for a page that is behind would also hold up the checks of the limits.
+                    // Waiting for a slow browser would also delay the limit checks.
                     _ = ticks.tick() => if events.has_room() {
                         let event = answer.borrow_mut().take_event(false);
                         events.send(event).await?;
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
         let script = self.call.text("sql")?;
         if let Some((name, text)) = described_topic(&query.text) {
             let described = self.topics().describe(&name, &text).await.map_err(|error| {
-                // Its place refers to a text with other quotes.
+                // The error's position refers to a differently quoted text.
                 let mut problem = problem_of(error, script);
                 problem.place = None;
                 problem
@@ -150,14 +150,14 @@ impl<'a> Reader<'a> {
             described.hint.iter().for_each(|hint| answer.notice(hint));
             return Ok(());
         }
-        // One more row shows that the result is cut.
+        // One extra row detects truncation.
         let request = Request { text: &query.in_place(script), properties: &BTreeMap::new(), row_limit: Some(MAX_ROWS as u64 + 1) };
         let mut sink = ToPage { answer, types: Vec::new() };
         self.topics().answer(request, &mut sink).await.map(drop).map_err(|error| problem_of(error, script))
     }
 }
 
-/// The thread of a cancelled query takes a moment to end, and keeps the turn until then.
+/// A cancelled query keeps its permit until its thread has exited.
 impl Drop for Reader<'_> {
     fn drop(&mut self) {
         if let Some(topics) = self.topics.take() {

@@ -15,14 +15,14 @@ use crate::fit::check_fit;
 use crate::{BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value};
 use crate::{decimal, maps};
 
-/// The memory that the absent fields and the defaults of one record may take. Without a limit, an
-/// array of empty objects and a schema of many fields would multiply.
+/// The maximum memory for the nulls and defaults filled into one record. Without it, an array of
+/// empty objects would be multiplied by a schema with many fields.
 const MAX_FILLED_BYTES: usize = 256 << 20;
 
 /// The deepest nesting of arrays and objects. Everything that walks a value recurses.
 pub const MAX_DEPTH: usize = 200;
 
-/// What Connect's Jackson reads.
+/// The JSON syntax that Kafka Connect's Jackson parser accepts.
 pub const DIALECT: Dialect = Dialect {
     has_leading_zeros: true,
     keeps_repeated_names: true,
@@ -48,12 +48,12 @@ pub fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>> {
     String::from_utf16(&units).map(Cow::Owned).map_err(|_| ConnectError::data("the bytes are neither UTF-8 nor UTF-16"))
 }
 
-/// As [`text_of`], but the bytes behind the first value need not be UTF-8, as those of a key's window
-/// are not. `is_document` says whether the caller can read a text.
+/// Like [`text_of`], but allows non-UTF-8 bytes after the first value, such as the window suffix of
+/// a key. `is_document` returns whether the caller can parse a string.
 pub fn leading_text(bytes: &[u8], is_document: impl FnOnce(&str) -> bool) -> Result<Cow<'_, str>> {
     text_of(bytes).or_else(|error| {
         let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        // The last character makes a value fail that does not end before it.
+        // The appended U+FFFD makes parsing fail unless the value ends before the invalid bytes.
         let text = format!("{}\u{fffd}", valid.trim_start_matches('\u{feff}'));
         if is_document(&text) { Ok(text.into()) } else { Err(error) }
     })
@@ -150,7 +150,6 @@ pub(crate) fn size_of_value(value: &Value) -> usize {
         }
 }
 
-/// Reads the values of one record.
 pub struct Reader {
     replace_null_with_default: bool,
     filled_bytes: usize,

@@ -106,7 +106,7 @@ pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     described(ty, node, reader)
 }
 
-/// Returns the schema of a type with all else that the node says about it.
+/// Builds a schema from `ty` and the other attributes in `node`.
 fn described(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     let text = |name| node.get(name).and_then(Json::as_str).map(str::to_owned);
     let mut schema = Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Json::Bool(true))));

@@ -1,4 +1,4 @@
-//! Writes values as JSON, with the bytes that Jackson gives them.
+//! Writes values as JSON, byte for byte like Jackson.
 //!
 //! Source: `JsonConverter.convertToJson`.
 
@@ -21,7 +21,7 @@ pub enum Decimals {
     Base64,
     /// A number with all its digits.
     Numeric,
-    /// That number in a string.
+    /// Like `Numeric`, but in a JSON string.
     Text,
 }
 
@@ -71,7 +71,7 @@ impl Style {
         }
     }
 
-    /// Writes a null or its default, and refuses a value of the wrong type.
+    /// Writes null or the schema's default. Rejects a value of the wrong type.
     fn write_absent(self, out: &mut Vec<u8>, schema: &Schema, value: &Value) -> Result<()> {
         if !value.is_null() {
             let (ty, class) = (schema.ty.name(), java_class(value));
@@ -156,7 +156,7 @@ impl Style {
     }
 }
 
-/// Adds the field to a message of Java's, which does not say where in a record it arose.
+/// Adds the field name to an error, because Java's messages omit it.
 #[cold]
 pub(super) fn in_field(error: &ConnectError, name: &str) -> ConnectError {
     ConnectError::data(format!("{error} (in field {name:?})"))

@@ -1,12 +1,12 @@
-//! What the fuzz target of the three formats runs. It needs no registry.
+//! The fuzz target for Avro, Protobuf and JSON Schema conversion. It needs no registry.
 
 use ottla_schema::{SchemaType, Strictness};
 
 use super::{Options, Plan};
 use crate::{Bytes, ErrorKind};
 
-/// Takes a byte of options, a line with a schema, and a record. Each format that knows the schema
-/// reads the record, and all formats write what it has read. Returns how many have read it.
+/// The input is an options byte, a schema line and a record. Each format that accepts the schema
+/// reads the record, and all formats write the result. Returns the number of successful reads.
 pub fn fuzz_registry(bytes: &[u8]) -> usize {
     let Some((flags, rest)) = bytes.split_first() else { return 0 };
     let end = rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());

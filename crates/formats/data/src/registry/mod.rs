@@ -1,4 +1,4 @@
-//! Values in the three formats whose schemas a Schema Registry keeps.
+//! Converts values to and from the Schema Registry formats: Avro, Protobuf and JSON Schema.
 //!
 //! Each format makes the text of a schema from a [`Schema`], and a [`Plan`] from a registered text.
 //! The plan reads and writes records. The caller talks to the registry.

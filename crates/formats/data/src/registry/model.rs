@@ -1,5 +1,5 @@
-//! What the three formats share: their interface, their limits, and how a value fits a registered
-//! schema, which need not be the one that it came with.
+//! Code shared by Avro, Protobuf and JSON Schema: the codec trait, limits, and the coercion of a
+//! value to a registered schema, which may differ from its own.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -11,14 +11,13 @@ use crate::decimal;
 use crate::json::size_of_value;
 use crate::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
 
-/// How deep a schema or a value may nest.
 pub(super) const MAX_DEPTH: usize = 64;
-/// The types of a schema, where a named one counts at each use.
+/// The maximum number of types in a schema. A named type counts once per use.
 const MAX_TYPES: usize = 200_000;
-/// The same for Protobuf: as many as a registry lets a schema declare.
+/// The maximum number of types in a Protobuf schema. It equals the registry's limit.
 const MAX_PROTOBUF_TYPES: usize = 500_000;
 
-/// Takes a line for the user.
+/// A callback that receives a one-line warning for the user.
 pub type Tell<'a> = &'a dyn Fn(&str);
 
 /// Reads and writes the records of one registered schema, without the schema's id.
@@ -26,14 +25,14 @@ pub trait Plan: Send + Sync {
     /// Returns `None` if the schema allows every value.
     fn schema(&self) -> Option<&SchemaRef>;
 
-    /// Reads a record, and tells of what its value cannot keep. A plan tells each thing only once.
+    /// Reads a record and warns about data that is lost. Each warning is reported only once.
     fn read(&self, bytes: Bytes, tell: Tell<'_>) -> Result<Data>;
 
-    /// Writes a record, and tells of what readers may get differently.
+    /// Writes a record and warns about values that readers may decode differently.
     fn write(&self, value: &Value, out: &mut Vec<u8>, tell: Tell<'_>) -> Result<()>;
 }
 
-/// Counts what is made of an input, because a few bytes can stand for many types or values.
+/// Limits the types or values created from an input, because a few bytes can expand to many.
 pub(super) struct Budget(usize);
 
 impl Budget {
@@ -52,10 +51,10 @@ impl Budget {
     pub(super) fn spend(&mut self, count: usize) -> Result<()> {
         let rest = self.0.checked_sub(count);
         self.0 = rest.unwrap_or(0);
-        rest.map(drop).ok_or_else(|| ConnectError::data("it stands for too many types or values"))
+        rest.map(drop).ok_or_else(|| ConnectError::data("it expands to too many types or values"))
     }
 
-    /// Returns a copy of what a schema has for an absent value. A record may lack it very often.
+    /// Clones a default and charges it to the budget, because one record may need many copies.
     pub(super) fn copy(&mut self, default: &Value) -> Result<Value> {
         self.spend((size_of_value(default) - size_of::<Value>()) / 64).map(|()| default.clone())
     }
@@ -82,7 +81,6 @@ pub(super) fn misfit(value: &Value, schema: &Schema) -> ConnectError {
     ConnectError::data(format!("the type {} cannot hold {found}", schema.name.as_deref().unwrap_or(schema.ty.name())))
 }
 
-/// Returns the value that an integer stands for under a schema.
 pub(super) fn from_integer(number: i64, schema: &Schema) -> Result<Value> {
     let value = match (&schema.ty, schema.logical()) {
         (_, Some(Logical::Date)) => number.try_into().ok().map(Value::Date),
@@ -96,7 +94,7 @@ pub(super) fn from_integer(number: i64, schema: &Schema) -> Result<Value> {
     value.ok_or_else(|| misfit(&Value::Int64(number), schema))
 }
 
-/// Returns the integer for a value, if the schema can hold it and means the same by it.
+/// Converts a value to an integer, if it fits the schema's range and logical type.
 pub(super) fn to_integer(value: &Value, schema: &Schema) -> Result<i64> {
     let number = match (value, schema.logical()) {
         (Value::Date(number), None | Some(Logical::Date)) | (Value::Time(number), None | Some(Logical::Time)) => Some(i64::from(*number)),
@@ -118,7 +116,6 @@ pub(super) fn to_real(value: &Value, schema: &Schema) -> Result<f64> {
     number.filter(fits).ok_or_else(|| misfit(value, schema))
 }
 
-/// Returns the value that bytes stand for under a schema.
 pub(super) fn from_bytes(bytes: Bytes, schema: &Schema) -> Result<Value> {
     match schema.logical() {
         Some(Logical::Decimal) => decimal::from_bytes(schema, &bytes).map(Value::from),
@@ -155,13 +152,12 @@ pub(super) fn is_union(schema: &Schema) -> bool {
     format.is_some_and(|name| name == "avro.Union" || name == "json.OneOf" || name.starts_with("protobuf.Union"))
 }
 
-/// Returns whether a union is Protobuf's.
 pub(super) fn is_oneof(schema: &Schema) -> bool {
     schema.name.as_deref().is_some_and(|name| name.starts_with("io.confluent.connect.protobuf.Union."))
 }
 
-/// Returns the members of a struct or of a map, in the order of a registered schema's fields. A
-/// member that has no place there is an error, because it would be lost.
+/// Returns the members of a struct or map in the registered schema's field order. A member with no
+/// matching field is an error, because it would be lost.
 pub(super) fn aligned<'a, T>(
     value: &'a Value,
     schema: &Schema,
@@ -194,13 +190,13 @@ pub(super) fn aligned<'a, T>(
     Ok(slots)
 }
 
-/// Protobuf also puts a letter before a leading underscore, and Avro does not.
+/// Finds a field by its scrubbed name. Only Protobuf puts a letter before a leading underscore.
 fn find_scrubbed<T>(fields: &IndexMap<String, T>, name: &str) -> Option<usize> {
     let scrubbed = scrubbed(name);
     fields.get_index_of(&scrubbed).or_else(|| fields.get_index_of(&format!("x{scrubbed}")))
 }
 
-/// Replaces what a name must not have as Confluent does: each such byte by `_` and its code.
+/// Replaces each invalid byte in a name with `_` and its code, as Confluent does.
 pub(super) fn scrubbed(name: &str) -> String {
     let mut valid = String::from(if name.starts_with(|first: char| first.is_ascii_digit()) { "x" } else { "" });
     for byte in name.bytes() {
@@ -213,7 +209,7 @@ pub(super) fn scrubbed(name: &str) -> String {
     valid
 }
 
-/// Returns a name that may stand in the text of an Avro or Protobuf schema.
+/// Returns the name as a valid Avro or Protobuf identifier.
 pub(super) fn identifier(name: &str, options: Options) -> Result<String> {
     let valid = scrubbed(name);
     if !name.is_empty() && (options.scrubs_names || valid == name) {
@@ -222,7 +218,7 @@ pub(super) fn identifier(name: &str, options: Options) -> Result<String> {
     Err(ConnectError::failed(format!("{name:?} is not a valid name in this format; rename it, or set the converter's scrub.invalid.names")))
 }
 
-/// Returns the symbols of a string's schema that stands for an enum, with what each one maps to.
+/// Returns the symbols and their mapped values, for a string schema that represents an enum.
 pub(super) fn symbols<'a>(schema: &'a Schema, parameter: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
     schema.parameters.iter().filter_map(move |(key, value)| Some((key.strip_prefix(parameter)?.strip_prefix('.')?, value.as_str())))
 }

@@ -1,6 +1,6 @@
-//! The choices that a converter's keys, or SQL, make for a format.
+//! Format options, set by a converter's config or by SQL.
 
-/// How Connect's data maps to a format. Each format reads what concerns it.
+/// How Connect data maps to a format. Each format ignores the options that do not apply to it.
 #[derive(Clone, Copy, Default)]
 pub struct Options {
     pub keeps_nulls: bool,
@@ -9,12 +9,12 @@ pub struct Options {
     pub drops_meta_data: bool,
     pub optional_for_nullables: bool,
     pub wrapper_for_nullables: bool,
-    /// Protobuf's wrapper messages stand for their values, also without `wrapper_for_nullables`.
+    /// Unwrap Protobuf wrapper messages, even without `wrapper_for_nullables`.
     pub unwraps_primitives: bool,
     pub closes_objects: bool,
     pub optional_for_nonrequired: bool,
     pub validates: bool,
     pub numeric_decimals: bool,
-    /// Bytes after an Avro value make its record bad. Java's readers pass over them.
+    /// Reject trailing bytes after an Avro value. Java's readers ignore them.
     pub refuses_leftovers: bool,
 }

@@ -61,7 +61,7 @@ quickstarts! {
     "users_" => "userid",
 }
 
-/// Returns the quickstart of this name in any letter case, or else what to try.
+/// Finds a quickstart by name, ignoring case. The error suggests alternatives.
 pub fn find(name: &str) -> Result<&'static Quickstart, String> {
     let name = name.to_ascii_lowercase();
     ALL.iter().find(|quickstart| quickstart.name == name).ok_or_else(|| match closest(&name, NAMES.iter().copied()) {
@@ -70,7 +70,7 @@ pub fn find(name: &str) -> Result<&'static Quickstart, String> {
     })
 }
 
-/// Returns the quickstart that the original's jar has under a name such as `users_schema.avro`.
+/// Finds a quickstart by its resource name in Confluent's jar, such as `users_schema.avro`.
 pub fn of_resource(file: &str) -> Option<&'static Quickstart> {
     let name = match file.strip_suffix(".avro")?.trim_end_matches("_schema") {
         "purchase" => "purchases",

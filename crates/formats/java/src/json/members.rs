@@ -8,22 +8,22 @@ use ottla_wire::internal::SharedSort;
 
 use super::tree::Json;
 
-/// Up to so many members, comparing their names is quicker than hashing them.
+/// Up to this many members, a linear search is faster than hashing.
 const FEW: usize = 16;
 
 type Member<'a> = (Cow<'a, str>, Json<'a>);
 
-/// Of two members with one name, the first gives the place and the last gives the value.
+/// An object's members. A duplicate name keeps its first position and its last value.
 #[derive(Clone, Debug, Default)]
 pub struct Members<'a> {
     list: Vec<Member<'a>>,
-    /// The places of the names, if there are more than a few.
+    /// An index from name to position, built only for large objects.
     #[expect(clippy::box_collection, reason = "without the box, every value would be more than twice as large")]
     places: Option<Box<HashMap<Cow<'a, str>, usize>>>,
 }
 
 impl<'a> Members<'a> {
-    /// Keeps both members of a repeated name. A search then looks at every member, from the last.
+    /// Keeps duplicate names. Lookups then search linearly from the end.
     pub(super) fn as_written(list: Vec<Member<'a>>) -> Members<'a> {
         Members { list, places: None }
     }
@@ -36,7 +36,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Returns the place, the name and the value of a member.
+    /// Returns the index, name and value of a member.
     #[inline]
     pub fn get_full(&self, name: &str) -> Option<(usize, &str, &Json<'a>)> {
         self.place(name).map(|place| (place, &*self.list[place].0, &self.list[place].1))
@@ -135,7 +135,7 @@ impl<'m, 'a> IntoIterator for &'m Members<'a> {
     }
 }
 
-/// As in Jackson, the order does not count.
+/// Ignores member order, like Jackson.
 impl PartialEq for Members<'_> {
     fn eq(&self, other: &Self) -> bool {
         self.len() == other.len() && self.keys().all(|name| self.get(name) == other.get(name))

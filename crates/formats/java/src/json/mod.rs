@@ -1,11 +1,11 @@
 //! JSON as Jackson reads and writes it. A [`Parser`] turns a text into a [`Json`] by the rules of a
 //! [`Dialect`], and the functions that take an `out` append JSON to it.
 //!
-//! `serde_json` cannot serve: it rounds long numbers, knows neither comments nor `NaN`, nests only
+//! `serde_json` is unsuitable: it rounds long numbers, knows neither comments nor `NaN`, nests only
 //! 128 levels deep, and escapes in lower case.
 //!
 //! Invariant: a schema's id depends on every byte of its canonical text, so what is written here
-//! never changes. `tests/golden/json` holds this module and its callers against Jackson.
+//! never changes. `tests/golden/json` tests this module and its callers against Jackson.
 
 mod members;
 mod parser;

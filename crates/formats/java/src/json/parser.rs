@@ -12,21 +12,18 @@ use super::write::needs_escape;
 pub struct Dialect {
     /// `// …` and `/* … */` count as white space.
     pub has_comments: bool,
-    /// `NaN`, `Infinity` and their like are values. They become strings, which is how Jackson
-    /// writes them.
+    /// Accept `NaN`, `Infinity` and the like. They become strings, as Jackson writes them.
     pub has_nan: bool,
     pub has_leading_zeros: bool,
-    /// Both members of a repeated name stay. That saves a search for a caller that goes through all
-    /// members anyway, and lets the last one win.
+    /// Keep duplicate names. This saves a lookup if the caller lets the last one win anyway.
     pub keeps_repeated_names: bool,
-    /// What half of a surrogate pair becomes, because a Rust string cannot hold it. `None`
-    /// refuses it.
+    /// The replacement for a lone surrogate, which a Rust string cannot hold. `None` rejects it.
     pub lone_surrogate: Option<char>,
-    /// How many arrays and objects may lie in each other. Everything that walks a value recurses.
+    /// The maximum nesting of arrays and objects. All code that walks a value is recursive.
     pub max_depth: usize,
-    /// The digits of a number, those of its exponent included.
+    /// The maximum number of digits in a number, including the exponent.
     pub max_digits: usize,
-    /// The values of a document, at all its levels.
+    /// The maximum number of values in a document, including nested ones.
     pub max_values: usize,
 }
 
@@ -44,10 +41,9 @@ impl Dialect {
     };
 }
 
-/// Why a text cannot be read.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SyntaxError {
-    /// It ends in the line and the column.
+    /// The message, which ends with the line and column.
     pub reason: Box<str>,
     pub is_too_deep: bool,
 }
@@ -60,7 +56,7 @@ impl Display for SyntaxError {
 
 type Result<T> = std::result::Result<T, SyntaxError>;
 
-/// Reads a value that nothing but white space follows.
+/// Parses a whole document. Only white space may follow the value.
 pub fn read(text: &str, dialect: Dialect) -> Result<Json<'_>> {
     let mut parser = Parser::new(text, dialect);
     let json = parser.value()?;
@@ -71,7 +67,6 @@ pub struct Parser<'a> {
     text: &'a str,
     at: usize,
     dialect: Dialect,
-    /// How many values have been read.
     values: usize,
 }
 
@@ -90,7 +85,6 @@ impl<'a> Parser<'a> {
         if is_cut { Err(self.expected("the end of the value")) } else { Ok(json) }
     }
 
-    /// Reads the next value.
     pub fn value(&mut self) -> Result<Json<'a>> {
         self.nested(0)
     }
@@ -100,7 +94,6 @@ impl<'a> Parser<'a> {
         if self.peek().is_some() { Err(self.expected("the end of the text")) } else { Ok(()) }
     }
 
-    /// Returns the text that has not been read.
     pub fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
@@ -170,7 +163,7 @@ impl<'a> Parser<'a> {
         length > 0
     }
 
-    /// Passes over this ASCII character, if it comes next.
+    /// Consumes this ASCII character, if it comes next.
     #[inline]
     pub fn eat(&mut self, byte: u8) -> bool {
         let found = self.byte() == Some(byte) || self.peek() == Some(byte);
@@ -178,7 +171,7 @@ impl<'a> Parser<'a> {
         found
     }
 
-    /// Passes over this text, if it comes next.
+    /// Consumes this string, if it comes next.
     #[inline]
     pub fn eat_text(&mut self, text: &str) -> bool {
         let found = self.peek().is_some() && self.text.as_bytes()[self.at..].starts_with(text.as_bytes());
@@ -230,8 +223,7 @@ impl<'a> Parser<'a> {
         Err(self.expected("'}'"))
     }
 
-    /// The kinds of values have functions of their own, which keeps the frames of this recursion
-    /// small in a debug build.
+    /// Reads a value. One function per JSON type keeps the stack frames small in debug builds.
     #[inline]
     fn nested(&mut self, depth: usize) -> Result<Json<'a>> {
         self.values += 1;
@@ -295,7 +287,7 @@ impl<'a> Parser<'a> {
         Ok(Json::String(name.into()))
     }
 
-    /// Passes over one digit or more, and returns their number.
+    /// Consumes one or more digits, and returns their count.
     #[inline]
     fn digits(&mut self) -> Result<usize> {
         let count = self.text.as_bytes()[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count();

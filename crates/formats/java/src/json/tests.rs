@@ -89,7 +89,7 @@ proptest! {
     fn the_parser_agrees_with_serde_json(text in r#"([\[\]{},: ]|"a"|"\\n"|"é|\\|-|0|17|\.5|e2,|true){0,8}"#) {
         let ours = read(&text, Dialect::STANDARD).ok();
         prop_assert_eq!(ours.is_some(), serde_json::from_str::<&serde_json::value::RawValue>(&text).is_ok());
-        // This one looks at single bytes, and must not stop inside a character.
+        // `skip` scans bytes, and must not stop inside a character.
         let _ = Parser::new(&text, Dialect::STANDARD).skip();
     }
 

@@ -1,4 +1,4 @@
-//! A JSON value whose numbers keep their digits. It borrows from its text what needs no unescaping.
+//! A JSON value that preserves the digits of numbers. Strings without escapes are borrowed.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -58,7 +58,7 @@ impl<'a> Json<'a> {
         self.as_long()?.try_into().ok()
     }
 
-    /// Returns what tells this value from an equal one elsewhere in its document.
+    /// Returns the memory address, which distinguishes equal values within a document.
     pub fn address(&self) -> usize {
         std::ptr::from_ref(self).addr()
     }
@@ -85,7 +85,7 @@ impl<'a> Json<'a> {
         *known.entry(self.address()).or_insert(hasher.finish())
     }
 
-    /// Lets `change` see every value, the inner ones first. None has moved before it is seen.
+    /// Calls `change` on every value, children first. No value is moved before its call.
     pub fn edit(&mut self, change: &mut impl FnMut(&mut Json<'a>)) {
         match self {
             Json::Array(items) => items.iter_mut().for_each(|item| item.edit(change)),

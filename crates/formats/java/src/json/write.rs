@@ -47,7 +47,7 @@ pub fn stream_string(out: &mut Vec<u8>, text: &str) {
     string_with(out, text, true);
 }
 
-/// It is inlined, so that each kind of string compares with a constant.
+/// Inlined, so that `escapes_surrogates` is a compile-time constant.
 #[inline(always)]
 fn string_with(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
     // UTF-8 begins a character above U+FFFF with 0xf0 or more, and never has 0xff.
@@ -69,7 +69,6 @@ fn string_with(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
     out.push(b'"');
 }
 
-/// Writes bytes as a string in Base64.
 pub fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
     let start = out.len() + 1;
     out.resize(start + bytes.len().div_ceil(3) * 4 + 1, b'"');
@@ -115,8 +114,8 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(out: &
         out.truncate(start);
         return formatted(out, format_args!("{value:.1E}"));
     };
-    // Of two shortest texts that are equally near, Java takes the even one, and so does Rust if it
-    // is told the precision. Only a text with about all the digits of its type can have such a twin.
+    // If two shortest representations tie, Java rounds to even, as Rust does when given a
+    // precision. Ties occur only close to the type's full precision.
     if digits.len() < 2 * size_of::<T>() || digits[digits.len() - 1].is_multiple_of(2) {
         return;
     }
@@ -195,7 +194,6 @@ pub fn close(out: &mut Vec<u8>, bracket: u8) {
     }
 }
 
-/// Spreads JSON without spaces over indented lines.
 pub fn indented(json: &str) -> String {
     // Deeper lines are not indented further, or spaces could make a text a hundred times as long.
     const MAX_LEVELS: usize = 32;

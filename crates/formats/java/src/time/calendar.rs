@@ -1,6 +1,6 @@
 //! Days since 1970, and their years, months and weeks. The year before 1 is 0.
 //!
-//! jiff's years end at 9999, and those of records and databases do not.
+//! jiff is not used because its years end at 9999, and records can have later ones.
 
 use super::text::push_number;
 
@@ -30,7 +30,7 @@ impl Calendar {
         (year + i64::from(month >= 10), (month + 2) % 12 + 1, day - (153 * month + 2) / 5 + 1)
     }
 
-    /// The sums count years from March, so that a leap day is last.
+    /// Returns days since 1970. Years are counted from March, so that the leap day comes last.
     pub(super) fn epoch_day(self, year: i64, month: i64, day: i64) -> i64 {
         let (year, month) = (year + (month - 3).div_euclid(12), (month - 3).rem_euclid(12));
         let common = year * 365 + year.div_euclid(4) + (153 * month + 2) / 5 + day - 1;

@@ -1,5 +1,4 @@
-//! The fields that the letters of a pattern stand for: their ranges, their names, and their values
-//! at a date or a time.
+//! The date and time fields of a format pattern, with their ranges, names and values.
 
 use std::ops::RangeInclusive;
 
@@ -54,7 +53,7 @@ pub(super) enum Style {
 impl Field {
     pub(super) const COUNT: usize = Field::NanoOfDay as usize + 1;
 
-    /// Returns the field of a letter that means the same in both kinds of pattern.
+    /// Maps a letter that means the same in `SimpleDateFormat` and `DateTimeFormatter`.
     pub(super) fn of_letter(letter: char) -> Option<Field> {
         Some(match letter {
             'G' => Field::Era,
@@ -126,14 +125,13 @@ impl Field {
         })
     }
 
-    /// Reads a name in any letter case, and returns its value. A short name may stand for a long
-    /// one.
+    /// Parses a name to its value, ignoring case. A short name is accepted for a long one.
     pub(super) fn read_name(self, rest: &mut &str, style: Style) -> Option<i64> {
         let mut named = |style| self.range().find(|value| self.name(*value, style).and_then(|name| take(rest, name)).is_some());
         named(style).or_else(|| if style == Style::Long { named(Style::Short) } else { None })
     }
 
-    /// Returns the value of a field of the time, so many nanoseconds after midnight.
+    /// Returns the value of this time field at `nanos` after midnight.
     pub(super) fn of_time(self, nanos: i64) -> i64 {
         let seconds = nanos / 1_000_000_000;
         let hour = seconds / 3600;
@@ -169,7 +167,7 @@ impl Date {
     pub(super) fn get(&self, field: Field) -> i64 {
         let Date { calendar, days, civil: (year, month, day) } = *self;
         let week_year = || calendar.civil(last_sunday(days) + 6).0;
-        // Ten days are missing from October 1582, so the day does not tell how far away this is.
+        // October 1582 lacks ten days, so this cannot be derived from the day of the month.
         let first_of_month = || calendar.epoch_day(year, month, 1);
         match field {
             Field::Era => i64::from(year > 0),

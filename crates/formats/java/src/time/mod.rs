@@ -1,7 +1,7 @@
 //! Java's two kinds of date patterns, with the names and the weeks of American English.
 //!
-//! They look alike and are not. In a [`DateTimeFormatter`], letters such as `S` and `u` mean
-//! something else than in a [`SimpleDateFormat`], sections can be optional, and reading is strict.
+//! The two only look alike. Unlike [`SimpleDateFormat`], [`DateTimeFormatter`] has optional
+//! sections, strict parsing, and other meanings for letters such as `S` and `u`.
 
 pub mod calendar;
 mod field;

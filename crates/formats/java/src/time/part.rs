@@ -1,4 +1,4 @@
-//! The parts to which both kinds of pattern are compiled.
+//! The compiled form of `SimpleDateFormat` and `DateTimeFormatter` patterns.
 
 use super::field::{Field, Style};
 use super::text::{OffsetForm, Token, tokens};
@@ -8,7 +8,7 @@ pub(super) enum Part {
     Literal(char),
     Number(Number),
     Name(Field, Style),
-    /// With the text for no offset.
+    /// A UTC offset, with the string to print if it is zero.
     Offset {
         form: OffsetForm,
         zero: &'static str,
@@ -35,7 +35,7 @@ pub(super) struct Number {
 pub(super) enum Form {
     Unsigned,
     Signed,
-    /// Has a plus if it has more than the least digits.
+    /// A year, printed with `+` if it exceeds the minimum width.
     Year,
     /// The last two digits of a year from 2000 on.
     ShortYear,
@@ -46,7 +46,7 @@ pub(super) enum Form {
 }
 
 impl Part {
-    /// Returns the name or the number for which a letter stands in a pattern without sections.
+    /// Returns the name or number part for a field whose pattern letter repeats `count` times.
     pub(super) fn of_field(field: Field, count: usize, form: Form) -> Part {
         match (field, count) {
             (Field::Month | Field::Weekday, 4..) => Part::Name(field, Style::Long),

@@ -8,12 +8,12 @@ use super::zone::ZoneId;
 
 const UNSUPPORTED: &str = "Unsupported field";
 
-/// What there is to print. A pattern that asks for more fails, except in an optional section.
+/// The value to format. A pattern that needs a missing field fails, except in optional sections.
 #[derive(Clone, Copy, Default)]
 pub struct Temporal<'a> {
     date: Option<Date>,
     nanos: Option<i64>,
-    /// With the instant.
+    /// The time zone and the instant in epoch milliseconds.
     zone: Option<(&'a ZoneId, i64)>,
 }
 

@@ -4,8 +4,7 @@ use serde_json::{Value, json};
 use super::calendar::DAY_MS;
 use super::{DateTimeFormatter, SimpleDateFormat, Temporal, ZoneId};
 
-/// Compares the last two columns of each line. tests/golden/dates/Cases.java writes the tables, and
-/// explains them.
+/// Checks the last two columns of a table that tests/golden/dates/Cases.java generates.
 fn check(table: &str, ours: impl Fn(&str, &[Value]) -> [Value; 2]) {
     let table = std::fs::read_to_string(format!("{}/../../../tests/golden/dates/{table}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let wrong = |line: &str| {
@@ -43,7 +42,7 @@ fn times_are_read_as_by_java() {
     });
 }
 
-/// Java reads all of these.
+/// Java accepts all of these inputs.
 #[test]
 fn what_is_not_done_as_in_java_is_refused() {
     for (pattern, text) in [("d", "1E1"), ("YYYY u", "2024 8"), ("G YYYY", "BC 0044"), ("z", "IST")] {

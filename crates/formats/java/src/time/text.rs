@@ -1,12 +1,10 @@
-//! The tokens of a pattern, and the pieces of a date's text that both kinds of pattern read and
-//! print.
+//! The tokenizer for date patterns, and helpers to parse and print numbers and UTC offsets.
 
 pub(super) enum Token {
-    /// A letter and how often it stands there.
+    /// A pattern letter and its repeat count.
     Letter(char, usize),
-    /// What stands in quotes, where two quotes mean one.
+    /// Quoted literal text, in which two quotes mean one.
     Quoted(String),
-    /// A quote that nothing closes.
     Unterminated,
     Other(char),
 }
@@ -29,7 +27,7 @@ pub(super) fn tokens(pattern: &str) -> impl Iterator<Item = Token> {
                 Some(character) => text.push(character),
             }
         }
-        // With nothing but quotes between them, the outer two are a pair as well.
+        // If the literal consists only of quotes, the outer two are an escaped quote as well.
         if text.bytes().all(|byte| byte == b'\'') {
             text.push('\'');
         }
@@ -48,7 +46,7 @@ pub(super) fn push_number(out: &mut String, number: i64, width: usize) {
     out.push_str(digits);
 }
 
-/// Removes a word in any letter case from the front of a text, if it is there.
+/// Strips `word` from the start of `rest`, ignoring case.
 pub(super) fn take(rest: &mut &str, word: &str) -> Option<()> {
     *rest = rest.split_at_checked(word.len()).filter(|(front, _)| front.eq_ignore_ascii_case(word))?.1;
     Some(())
@@ -58,11 +56,10 @@ pub(super) fn leading_digits(text: &str) -> usize {
     text.bytes().take_while(u8::is_ascii_digit).count()
 }
 
-/// How an offset from Greenwich is written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OffsetForm {
     separator: &'static str,
-    /// Of hours, minutes and seconds, so many are always there, and so many if they are not 0.
+    /// How many of hours, minutes and seconds are always printed. Up to `most` are if non-zero.
     least: usize,
     most: usize,
     hour_digits: usize,
@@ -81,8 +78,7 @@ impl OffsetForm {
         OffsetForm { hour_digits: 1, ..self }
     }
 
-    /// Returns whether an offset counts as none, which one of mere seconds does unless they are
-    /// shown.
+    /// Returns whether the offset prints as zero. Seconds count only if this format shows them.
     pub(super) fn is_zero(self, seconds: i64) -> bool {
         seconds == 0 || self.most < 3 && seconds.abs() < 60
     }

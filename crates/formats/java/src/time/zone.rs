@@ -9,9 +9,8 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
 use super::text::{OffsetForm, take};
 
-/// The names that can be read: the short one, the long one, the region that `DateTimeFormatter`
-/// takes them for, and the hours east of Greenwich if `SimpleDateFormat` reads them too. Of two
-/// with one short name the later counts.
+/// The parsable zone names: short name, long name, the region for `DateTimeFormatter`, and the UTC
+/// offset in hours if `SimpleDateFormat` accepts it too. For a duplicate short name, the last wins.
 const READ_NAMES: [(&str, &str, &str, Option<i64>); 32] = [
     ("UTC", "Coordinated Universal Time", "UTC", Some(0)),
     ("GMT", "Greenwich Mean Time", "GMT", Some(0)),
@@ -65,8 +64,7 @@ pub(super) const MAX_OFFSET: i64 = 18 * 3600;
 pub struct ZoneId {
     pub(super) id: Cow<'static, str>,
     rules: TimeZone,
-    /// The short name by which a text has called it, which tells the two passes through an hour
-    /// apart.
+    /// The parsed abbreviation, which disambiguates the repeated hour when daylight time ends.
     called: Option<&'static str>,
 }
 
@@ -115,8 +113,8 @@ impl ZoneId {
         self.rules.to_offset(instant(ms)).seconds().into()
     }
 
-    /// Returns the offset of a local time. In a gap and in an overlap it is the one before the
-    /// change, unless the zone was called by its name after the overlap.
+    /// Returns the UTC offset of a local time. In a gap or overlap this is the offset before the
+    /// transition, unless the parsed abbreviation is the one that applies after the overlap.
     pub(super) fn offset_of_local(&self, local_ms: i64) -> i64 {
         let is_meant = |offset: Offset| {
             self.called == Some(self.rules.to_offset_info(instant(local_ms - i64::from(offset.seconds()) * 1000)).abbreviation())
@@ -137,7 +135,7 @@ impl ZoneId {
     pub(super) fn push_name(&self, ms: i64, is_long: bool, out: &mut String) {
         let info = self.rules.to_offset_info(instant(ms));
         let is_daylight = match &*self.id {
-            // The system's database calls their winter a negative daylight time, and Java does not.
+            // Unlike Java, the tz database treats winter here as negative daylight time.
             "Europe/Dublin" | "Eire" | "Africa/Casablanca" | "Africa/El_Aaiun" => info.offset().is_positive(),
             _ => info.dst().is_dst(),
         };
@@ -157,7 +155,7 @@ pub(super) fn read_named_offset(rest: &mut &str) -> Option<i64> {
     })
 }
 
-/// The rules end at the years -9999 and 9999, and their last offsets hold beyond.
+/// Clamps to the years -9999 to 9999, so the outermost offsets also apply beyond them.
 fn instant(ms: i64) -> Timestamp {
     Timestamp::from_millisecond(ms).unwrap_or(if ms < 0 { Timestamp::MIN } else { Timestamp::MAX })
 }

@@ -5,7 +5,7 @@
 
 use crate::fault::Fault;
 
-/// What is left to read of a record.
+/// A cursor over the bytes of a record.
 #[derive(Clone, Copy)]
 pub struct Input<'a> {
     rest: &'a [u8],
@@ -43,7 +43,7 @@ impl<'a> Input<'a> {
         Ok(())
     }
 
-    /// Goes back to an earlier [`rest`](Self::rest), at a cost for the bytes that are read again.
+    /// Rewinds to an earlier [`rest`](Self::rest), and charges the budget for the reread bytes.
     pub(super) fn rewind(&mut self, rest: &'a [u8]) -> Result<(), Fault> {
         let again = rest.len() - self.rest.len();
         self.rest = rest;
@@ -170,20 +170,19 @@ pub fn write_long(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-/// Writes bytes or a string.
 #[inline]
 pub fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     write_long(out, bytes.len() as i64);
     out.extend_from_slice(bytes);
 }
 
-/// Ends an array or a map that is one block of `count` items. A count of 0 is the end itself.
+/// Terminates a single-block array or map. If `count` is 0, it already is the terminator.
 #[inline]
 pub fn end_block(out: &mut Vec<u8>, count: usize) {
     out.extend((count > 0).then_some(0));
 }
 
-/// Removes the length of the `bytes` that begin at `start`, which a bare record lacks.
+/// Removes the length prefix at `start`, which a top-level `bytes` value does not have.
 pub fn drop_length(out: &mut Vec<u8>, start: usize) {
     if let Some(last) = out[start..].iter().position(|&byte| byte < 0x80) {
         out.drain(start..=start + last);

@@ -21,7 +21,7 @@ pub(super) fn decode(plan: &Plan, bytes: &[u8], out: &mut Vec<u8>) -> Result<(),
     let root = &plan.types[plan.types.root];
     match &root.kind {
         _ if plan.types.is_bare() => decoder.input.fixed(bytes.len()).map(|bytes| decoder.bytes(root, bytes))?,
-        // Confluent's consumer prints the value that it has read, which no longer knows of the union.
+        // Confluent's consumer prints a top-level union without its branch name.
         Kind::Union(branches) if !plan.is_plain => {
             let position = decoder.input.branch(branches.len())?;
             decoder.value(branches[position])?;
@@ -77,7 +77,7 @@ impl<'a> Decoder<'a> {
             }
             Kind::Float => {
                 let value = self.input.float()?;
-                // Java adds a double zero, which shows more digits and drops the sign of a zero.
+                // Java adds `0.0` as a double, which prints more digits and turns -0 into 0.
                 if self.plan.is_plain { text::real(self.out, value) } else { text::real(self.out, f64::from(value) + 0.0) }
             }
             Kind::Double => text::real(self.out, self.input.double()?),

@@ -1,5 +1,5 @@
-//! Checks the defaults of a new schema, as loosely as Java does: any string suits an enum or a fixed
-//! type, and a default may suit any branch of a union.
+//! Validates the defaults of a new schema as leniently as Java: any string is valid for an enum or
+//! a fixed type, and a default may match any branch of a union.
 
 use super::syntax::Json;
 use super::text::{described, listed};
@@ -7,8 +7,7 @@ use super::types::{Field, Id, Kind, Types};
 use crate::limits::{AVRO_STEPS, DEPTH};
 use crate::model::SchemaError;
 
-/// Counts the work for all defaults of a schema. A record's default draws on those of its fields, so
-/// a short text can stand for a huge value.
+/// Validates defaults under a work limit, because nested defaults can expand to a huge value.
 #[derive(Default)]
 pub(super) struct DefaultCheck {
     steps: usize,
@@ -19,8 +18,7 @@ enum Stop {
     ContainsOwner,
 }
 
-/// Returns the position of the first branch that a default suits, as Java chooses it, and adds the
-/// work to `steps`.
+/// Returns the first branch that matches a default, like Java. Adds the work done to `steps`.
 pub(super) fn branch(types: &Types, branches: &[Id], default: &Json<'_>, steps: &mut usize) -> Option<usize> {
     let mut check = DefaultCheck::default();
     let position = branches.iter().position(|&branch| matches!(check.suits(types, branch, default, None, 0), Ok(true)));

@@ -1,8 +1,8 @@
 //! Turns JSON text into a binary record.
 //!
-//! Differs from `kafka-avro-console-producer`: what that drops or changes is refused, namely an unknown
-//! field, a character above U+00FF in bytes, and a number beyond the range of a float. A missing field
-//! takes its default, and `"NaN"` is a number.
+//! Differs from `kafka-avro-console-producer`: input that it would drop or alter is rejected,
+//! namely an unknown field, a character above U+00FF in bytes, and a number beyond the range of a
+//! float. A missing field takes its default, and `"NaN"` is a number.
 
 use super::binary::{drop_length, end_block, write_bytes, write_long};
 use super::plan::Plan;
@@ -37,7 +37,7 @@ pub fn write_default(types: &Types, id: Id, default: &Json<'_>, depth: usize, ou
 
 struct Encoder<'a> {
     types: &'a Types,
-    /// A default needs none, because it never names a branch.
+    /// `None` when encoding a default, which never names a union branch.
     plan: Option<&'a Plan>,
     out: &'a mut Vec<u8>,
     /// Where the record begins in `out`, and how long it may get.
@@ -87,7 +87,7 @@ impl Encoder<'_> {
     }
 
     fn record(&mut self, record: &Record, members: &Members<'_>, notation: Notation) -> Result<(), Fault> {
-        // Java accepts a default with members that are no fields.
+        // Java accepts unknown fields in a default.
         if notation != Notation::Default {
             check_keys(record, members)?;
         }
@@ -124,7 +124,7 @@ impl Encoder<'_> {
     /// Returns the position of a union's branch, and the value for it.
     fn branch<'j, 't>(&mut self, id: Id, branches: &[Id], json: &'j Json<'t>, notation: Notation) -> Result<(usize, &'j Json<'t>), Fault> {
         let types = self.types;
-        // `decode` prints a union at the top bare in either notation.
+        // `decode` prints a top-level union without its branch name in both notations.
         let may_be_bare = notation != Notation::Avro || self.depth == 1 || *json == Json::Null;
         let mut named = None;
         if let Json::Object(members) = json
@@ -147,7 +147,7 @@ impl Encoder<'_> {
             (Notation::Default, Json::Object(_)) => defaults::branch(types, branches, json, &mut self.work),
             _ => may_be_bare.then(|| union::choose(types, branches, json, notation)).flatten(),
         };
-        // If only one branch can be meant, its own error says best what is wrong.
+        // If there is only one candidate branch, report its more specific error.
         let only = || {
             let is_meant = |kind: &Kind| {
                 !matches!(kind, Kind::Null) && (branches.len() <= 2 || matches!((kind, json), (Kind::Record(_), Json::Object(_))))

@@ -1,4 +1,4 @@
-//! The faults that only records of Avro have, and the text of their place.
+//! Avro-specific record errors, and the formatting of their field paths.
 
 use super::text;
 use super::types::Types;
@@ -27,7 +27,7 @@ impl Fault {
         !self.0.steps.is_empty()
     }
 
-    /// Returns the error with its place, which starts at the top type of `types`.
+    /// Adds the field path, starting at the root type of `types`.
     pub(super) fn placed(self, types: &Types) -> CodecError {
         let FaultDetail { reason, mut steps } = *self.0;
         if steps.len() > 16 {

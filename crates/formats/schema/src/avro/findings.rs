@@ -1,7 +1,6 @@
-//! Keeps what a comparison finds, and words it: once as the registry's verbose message, once plainly.
+//! Collects Avro incompatibilities, and formats each as a registry message and in plain words.
 //!
-//! Findings and places are shared, not copied, and get their words only at the end. Most are never
-//! reported, because another branch of a union fits.
+//! They are shared and formatted lazily. Most are never reported: another union branch matches.
 
 use ottla_wire::internal::SharedSort;
 
@@ -14,7 +13,7 @@ use crate::model::{Incompatibility, SchemaError};
 /// The position of an entry in [`Findings`], or `None` if the types are compatible.
 pub(super) type Outcome = Option<usize>;
 
-/// The position of the last step on a way through the reader's schema.
+/// A path in the reader's schema, stored as the index of its last step.
 #[derive(Clone, Copy)]
 pub(super) struct Place(Option<usize>);
 
@@ -44,9 +43,9 @@ pub(super) enum Mismatch<'a> {
     Symbols(&'a Enum, &'a Enum),
     /// The writer lacks this field, and it has no default.
     Default(&'a str),
-    /// The same for a field whose enum has a default.
+    /// The writer lacks this field, and only the field's enum type has a default.
     EnumField,
-    /// No branch fits. It holds why the branch of the same name does not, if there is one.
+    /// No union branch matches. Holds the mismatch of the branch with the same name, if any.
     Branch(Outcome),
 }
 
@@ -102,7 +101,7 @@ impl<'a> Findings<'a> {
         let (mut report, mut bytes) = (Vec::new(), 0);
         for finding in self.list(outcome).take(AVRO_INCOMPATIBILITIES) {
             let (kind, message) = self.message(finding, &reader[finding.reader], &writer[finding.writer]);
-            // People want to know what is wrong inside an optional record, not that its branch is gone.
+            // Report the cause inside an optional record instead of a missing union branch.
             let mut cause = finding;
             while let Mismatch::Branch(inner) = cause.mismatch
                 && let Some(inner) = self.list(inner).next()
@@ -111,7 +110,7 @@ impl<'a> Findings<'a> {
             }
             let (field, reason) = (self.field(cause.place, reader), reason(cause, reader, writer));
             bytes += message.len() + field.len() + reason.len();
-            // Finding one missing symbol takes a look at all of them.
+            // Finding a missing symbol scans all symbols, so count that work.
             if let Mismatch::Symbols(_, theirs) = cause.mismatch {
                 bytes += theirs.symbols.len();
             }
@@ -235,8 +234,8 @@ fn reason(finding: &Finding<'_>, reader: &Types, writer: &Types) -> String {
     }
 }
 
-/// Words the case that the reader's field at `place` matches several fields of the writer's `record`.
-/// Java gives up there, so it is the only finding, and the registry has no `errorType` for it.
+/// Reports that the reader's field at `place` matches several fields of the writer's `record`. Java
+/// aborts the check there, so it is the only finding and has no `errorType`.
 pub(super) fn ambiguous(
     findings: &Findings<'_>,
     place: Place,

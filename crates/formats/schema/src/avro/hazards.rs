@@ -1,5 +1,5 @@
-//! Finds what an Avro reader reads as another value than was written. Schema resolution ignores
-//! logical types, rounds when it promotes, and fills in a default for what it does not find.
+//! Finds compatible Avro changes that silently alter values. Schema resolution ignores logical
+//! types, rounds when it promotes, and uses defaults for missing fields.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
@@ -38,7 +38,7 @@ struct Search<'a> {
     direction: Direction,
     report: &'a mut Report,
     seen: HashSet<(Id, Id)>,
-    /// A type of the reader, the writer's type that it reads, and the name of their field.
+    /// The queue of (reader type, writer type, field name) still to compare.
     waiting: VecDeque<(Id, Id, String)>,
 }
 
@@ -102,8 +102,8 @@ impl Search<'_> {
             }
         }
         self.report.spend(theirs.fields.len())?;
-        // A new field with the type of one that is gone is most likely that field, above all if it
-        // takes its place. Elsewhere the type is the only sign, so its details must agree too.
+        // A new field with the type of a removed one was probably renamed, especially if it has the
+        // same position. At another position, the type's details must match too.
         for may_have_moved in [false, true] {
             let mut lost: HashMap<_, BTreeMap<_, _>> = HashMap::new();
             for (position, (name, field)) in theirs.fields.iter().enumerate().filter(|(position, _)| !read.contains(position)) {
@@ -127,7 +127,7 @@ impl Search<'_> {
 
     fn enums(&mut self, ours: &Enum, theirs: &Enum, field: &str) -> Result<(), SchemaError> {
         self.report.spend(theirs.symbols.len())?;
-        // An enum has its default so that older readers can take newer symbols.
+        // An enum default is meant for old readers of new symbols, so that direction is safe.
         if let (Direction::Backward, Some(default)) = (self.direction, &ours.default)
             && !theirs.symbols.is_subset(&ours.symbols)
         {
@@ -168,8 +168,7 @@ fn lossy_promotion(read: &Kind, written: &Kind) -> Option<String> {
     Some(format!("the writer writes {}, and the reader takes {}, which {loss}", written.name(), read.name()))
 }
 
-/// Returns the logical type, or else the name by which Kafka Connect and Debezium give a number its
-/// unit.
+/// Returns the logical type, or else the Kafka Connect or Debezium name that implies a unit.
 fn meaning(node: &Node) -> Option<&str> {
     let key = match node.kind {
         _ if node.logical.is_some() => "logicalType",

@@ -1,7 +1,6 @@
-//! Logical types: which are valid, and their values as people read and write them.
+//! Validates Avro logical types, and converts their values to and from readable text.
 //!
-//! A value that has no such form, such as a date after the year 9999, keeps that of its underlying
-//! type.
+//! A value with no readable form, such as a date after 9999, is shown as its underlying type.
 
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, Time};
@@ -31,11 +30,11 @@ pub(super) enum Logical {
         is_local: bool,
     },
     Uuid,
-    /// A valid one whose values are shown as those of the underlying type.
+    /// A valid logical type whose values are shown as the underlying type.
     Other,
 }
 
-/// What a logical type asks of the type that it annotates.
+/// The underlying type that a logical type annotates.
 #[derive(Clone, Copy)]
 pub(super) enum Underlying {
     Int,
@@ -118,7 +117,7 @@ impl Logical {
         true
     }
 
-    /// Reads a date, a time or a timestamp. It refuses digits and offsets that it would have to drop.
+    /// Parses a date, time or timestamp. Rejects digits and offsets that would be lost.
     pub(super) fn read_number(self, text: &str) -> Option<i64> {
         let (nanos, unit) = match self {
             Logical::Time { digits } if text.contains(':') && text.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte)) => {
@@ -164,7 +163,7 @@ impl Logical {
         true
     }
 
-    /// Returns what to write for a value of the type, for a message.
+    /// Describes the expected input, for error messages.
     pub(super) fn expectation(self) -> Option<String> {
         let fraction = |digits: u32| "0".repeat(digits as usize);
         Some(match self {
@@ -203,8 +202,7 @@ fn scaled(out: &mut Vec<u8>, integer: &str, scale: usize) {
     }
 }
 
-/// Returns a JSON number times ten to the power of `scale`, if that is an integer of at most
-/// `precision` digits.
+/// Returns `number * 10^scale`, if that is an integer of at most `precision` digits.
 pub(super) fn unscaled(number: &str, precision: usize, scale: usize) -> Option<BigInt> {
     let number = decimal::parse_within(number, number.len(), u64::MAX)?;
     let is_zero = number.sign() == num_bigint::Sign::NoSign;

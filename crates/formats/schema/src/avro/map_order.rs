@@ -1,5 +1,4 @@
-//! Puts the entries of a printed map into the order of Java's `HashMap`, in which
-//! `kafka-avro-console-consumer` prints them.
+//! Orders printed map entries like Java's `HashMap`, to match `kafka-avro-console-consumer`.
 //!
 //! Differs: where more than eight keys share a bucket, Java's order depends on a tree.
 
@@ -9,11 +8,11 @@ use std::ops::Range;
 type Entries = Vec<(u32, Range<usize>)>;
 
 thread_local! {
-    /// The list of the last record, so that the next one allocates nothing.
+    /// A buffer that is reused between records to avoid allocation.
     static SPARE: Cell<Entries> = const { Cell::new(Vec::new()) };
 }
 
-/// The hash code and the place in the output of each entry, for all maps that are open.
+/// The hash code and output range of each entry of the maps that are being printed.
 #[derive(Default)]
 pub(super) struct MapOrder(Entries);
 

@@ -1,6 +1,5 @@
-//! Which type, branch or field of a reader matches a writer's. The registry's verdict, the search
-//! for hazards and the reading of records all ask here, so a record of a compatible schema can be
-//! read.
+//! Matches a reader's types, union branches and fields to a writer's. The compatibility check, the
+//! hazard search and decoding share this code, so records of a compatible schema are readable.
 
 use std::collections::HashMap;
 use std::mem::discriminant;
@@ -31,9 +30,8 @@ pub(super) fn closeness(read: &Node, written: &Node) -> Option<Closeness> {
     }
 }
 
-/// Returns whether the names match for the registry. Namespaces count only in aliases. Java's
-/// check, unlike its reader and [`closeness`], overlooks an alias that leaves the type's namespace
-/// for none.
+/// Returns whether the names match in a compatibility check. Namespaces matter only in aliases.
+/// Unlike Java's reader and [`closeness`], its check ignores an alias into the null namespace.
 pub(super) fn answers_to(read: &Node, written: &Node) -> bool {
     read.simple_name() == written.simple_name()
         || read.named.as_ref().zip(written.named.as_ref()).is_some_and(|(ours, theirs)| ours.has_alias(&theirs.name))
@@ -50,19 +48,18 @@ pub(super) fn is_promotion(read: &Kind, written: &Kind) -> bool {
     )
 }
 
-/// Returns which of the `candidates` among a reader's branches reads a writer's type: the closest,
-/// and of those the first.
+/// Returns the first of the best-matching `candidates` in the reader's union for a writer's type.
 pub(super) fn branch(reader: &Types, branches: &[Id], candidates: impl Iterator<Item = usize> + Clone, written: &Node) -> Option<usize> {
     let mut ranked = candidates.filter_map(|position| Some((closeness(&reader[branches[position]], written)?, position)));
     let (best, first) = ranked.clone().min()?;
     let (Closeness::SimpleName, Kind::Record(theirs)) = (best, &written.kind) else { return Some(first) };
-    // Records of several namespaces can share the name, and the registry asks that one fits.
+    // Records in different namespaces can share a name. The registry needs only one to match.
     let is_given = |(name, field): (&String, &Field)| field.default.is_some() || sources(name, field, theirs).next().is_some();
     let fits = |id: Id| matches!(&reader[id].kind, Kind::Record(ours) if ours.fields.iter().all(is_given));
     Some(ranked.find(|&(rank, position)| rank == best && fits(branches[position])).map_or(first, |(_, position)| position))
 }
 
-/// Returns the positions of the writer's fields with the name, and then an alias, of a reader's.
+/// Returns the indexes of the writer's fields that match a reader's field by name, then by alias.
 pub(super) fn sources<'a>(name: &'a str, field: &'a Field, theirs: &'a Record) -> impl Iterator<Item = usize> {
     [name].into_iter().chain(field.aliases.iter().map(String::as_str)).filter_map(|name| theirs.fields.get_index_of(name))
 }

@@ -92,7 +92,7 @@ impl Schema for AvroSchema {
     }
 
     fn normalized(&self) -> Result<String, SchemaError> {
-        // The second reading shows in the result: a type without a namespace gets the one around it.
+        // Parsing again affects the result: a type without a namespace inherits the enclosing one.
         let sorted = printer::print(&self.types, self.types.root, Style::Sorted)?;
         let types = parser::parse(&sorted, &self.dependencies, self.strictness)?;
         printer::print(&types, types.root, Style::Canonical)

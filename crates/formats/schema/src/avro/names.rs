@@ -19,7 +19,7 @@ pub(super) fn check_length(name: &str) -> Result<(), SchemaError> {
     Ok(())
 }
 
-/// A new name is ASCII.
+/// Validates a name in a new schema, which must be ASCII.
 pub(super) fn check_new(what: &str, name: &str) -> Result<(), SchemaError> {
     check(what, name, '\x7f')
 }
@@ -57,7 +57,7 @@ fn check(what: &str, name: &str, last: char) -> Result<(), SchemaError> {
     }))
 }
 
-/// Returns whether two definitions of a name agree, apart from docs, aliases and the defaults of enums.
+/// Returns whether two definitions of a name are equal, ignoring docs, aliases and enum defaults.
 pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
     let (one, other) = (&types[first], &types[second]);
     if first == second {
@@ -65,7 +65,7 @@ pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
     } else if one.full_name() != other.full_name() || !have_same_members(&one.properties, &other.properties) {
         return false;
     }
-    // Each named type inside has been held against its first definition, so its name is enough.
+    // Nested named types were already checked against their first definition, so compare names.
     let same = |one: Id, other: Id| match (&types[one].named, &types[other].named) {
         (Some(one), Some(other)) => one.name == other.name,
         _ => may_redefine(types, one, other),

@@ -1,5 +1,4 @@
-//! What `normalize=true` does to properties and defaults: it sorts keys, and converts a default to the
-//! type of its field.
+//! Implements `normalize=true`: sorts property keys and converts defaults to their field's type.
 
 use ottla_java::string::compare_text;
 use ottla_wire::internal::SharedSort;
@@ -8,7 +7,7 @@ use super::logical::Logical;
 use super::syntax::{Json, Members};
 use super::types::{Id, Kind, Node, Properties, Types};
 
-const MISFIT: &str = "the default does not suit its type, which for a union is the first branch";
+const MISFIT: &str = "the default does not match its type, which for a union is the first branch";
 
 /// Returns the properties that come before the sorted ones.
 pub(super) fn leading_keys(node: &Node) -> &'static [&'static str] {

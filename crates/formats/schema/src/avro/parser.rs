@@ -1,5 +1,4 @@
-//! Turns the text of a schema and those of its dependencies into [`Types`], and refuses what Java
-//! refuses.
+//! Parses a schema and its dependencies into [`Types`], and rejects what Java rejects.
 //!
 //! A name may be used before its definition. It is [`Kind::Pending`] until the end of its text.
 
@@ -34,14 +33,14 @@ pub(super) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
     Ok(parser.types)
 }
 
-/// The full names that a text defines and those that it takes from other schemas, in its order.
+/// The full names that a schema defines and those that it references, in source order.
 pub struct Outline {
     pub defined: Vec<String>,
     pub foreign: Vec<String>,
 }
 
-/// Returns the names of a text, which must be known before its dependencies can be found. Those
-/// after an error are missing, and parsing the schema reports that error.
+/// Scans a schema for the names that are needed to find its dependencies. Stops silently at the
+/// first error, which a full parse reports.
 pub fn outline(text: &str) -> Outline {
     let mut parser = Parser { outlined: Some(Vec::new()), ..Parser::default() };
     _ = parser.document(text);
@@ -65,11 +64,11 @@ struct Parser {
     by_name: HashMap<String, Id>,
     is_new: bool,
     defaults: DefaultCheck,
-    /// The outermost type and the fields that lead to what is being read. An error leaves it as it is.
+    /// The path from the root type to the current field. It is left intact on error.
     place: Vec<String>,
-    /// The length of all full names so far. Each repeats its namespace, which the text states once.
+    /// The total length of all expanded full names, which can far exceed that of the source.
     name_bytes: usize,
-    /// The definitions that have begun, if the text is read for its [`Outline`].
+    /// The names defined so far, when scanning for an [`Outline`].
     outlined: Option<Vec<String>>,
 }
 
@@ -82,7 +81,7 @@ impl Parser {
             .map_err(|error| if self.place.is_empty() { error } else { error.within(&quoted(&self.place.join("."))) })?;
         self.link(first)?;
         let root = self.target(root)?;
-        // A second definition of a name gives way to the first.
+        // If a name is defined twice, the first definition wins.
         Ok(self.types[root].named.as_ref().map_or(root, |named| self.by_name[&named.name.0]))
     }
 
@@ -156,7 +155,7 @@ impl Parser {
         let properties = properties(json, &|key| TYPE_KEYS.contains(&key) || (is_enum && key == "default"))?;
         let mut node = Node { kind, named, properties, logical: None };
         node.logical = Logical::of(json, self.underlying(&node.kind));
-        // Java copies these three kinds when it links names, and the copy shows in the text.
+        // Java copies these three kinds when it links names, which affects the canonical text.
         if matches!(node.kind, Kind::Record(_) | Kind::Array(_) | Kind::Map(_)) {
             if let Some((key, _)) = node.properties.iter().find(|(_, value)| has_big_integer(value)) {
                 return invalid(format!("the property {} has an integer of more than 64 bits", quoted(key)));
@@ -292,7 +291,7 @@ impl Parser {
 
     fn target(&self, id: Id) -> Result<Id, SchemaError> {
         let Kind::Pending(name) = &self.types[id].kind else { return Ok(id) };
-        // Clients look for Java's words.
+        // Clients match on Java's message.
         let undefined = || SchemaError::Invalid(format!("Undefined schema: {} (define it, or add a reference to it)", name.escape_debug()));
         self.by_name.get(name).copied().ok_or_else(undefined)
     }
@@ -333,7 +332,7 @@ impl Parser {
         Ok(())
     }
 
-    /// Adds to an error the field that has the unnamed type `id`. A type comes after those in it.
+    /// Adds the field that uses the unnamed type `id` to an error. Types follow their children.
     fn at_use_of(&self, mut id: Id, error: SchemaError) -> SchemaError {
         for (position, node) in self.types.nodes.iter().enumerate().skip(id) {
             match &node.kind {
@@ -353,7 +352,7 @@ impl Parser {
 
 fn fixed(json: &Json<'_>) -> Result<Kind, SchemaError> {
     let size = required(json, "size")?;
-    // Java's arrays end eight short of the largest int.
+    // Java's maximum array length is `i32::MAX - 8`.
     match size.as_int().filter(|&size| size <= i32::MAX - 8).map(usize::try_from) {
         Some(Ok(size)) => Ok(Kind::Fixed(size)),
         _ => invalid(format!("the size is a number of bytes, not {}", described(size))),

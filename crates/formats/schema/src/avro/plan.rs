@@ -1,4 +1,4 @@
-//! What a codec works out once for a schema.
+//! Per-schema data that the Avro codec precomputes.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -11,10 +11,10 @@ use crate::model::CodecOptions;
 pub(super) struct Plan {
     pub(super) types: Arc<Types>,
     pub(super) is_plain: bool,
-    /// Whether a union is decoded without the name of its branch even if that loses the branch.
+    /// Whether unions are always decoded without the branch name, even if that is ambiguous.
     pub(super) is_bare: bool,
     pub(super) marks_bytes: bool,
-    /// One entry for each of the types.
+    /// Indexed by type id.
     pub(super) prepared: Vec<Prepared>,
 }
 

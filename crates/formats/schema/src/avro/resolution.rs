@@ -1,4 +1,4 @@
-//! Finds why a reader cannot read all that a writer writes, by Avro's rules of schema resolution.
+//! Checks reader and writer schemas for compatibility, by Avro's schema resolution rules.
 //!
 //! Each pair of types is compared once. A pair that is met again gives the same findings with the
 //! path of the first meeting, and counts as compatible while it is being compared, as in Java.
@@ -11,7 +11,7 @@ use super::types::{Field, Id, Kind, Record, Types};
 use crate::limits::{AVRO_DEPTH, AVRO_STEPS};
 use crate::model::{Incompatibility, SchemaError};
 
-/// The steps that a comparison in Java's order gets.
+/// The step limit for the exhaustive comparison, which follows Java's order.
 const EXHAUSTIVE_STEPS: usize = 100_000;
 
 pub(super) fn incompatibilities(reader: &Types, writer: &Types) -> Result<Vec<Incompatibility>, SchemaError> {

@@ -1,5 +1,4 @@
-//! Rewrites a record of a writer's schema as one of a reader's, by "Schema Resolution" in Avro's
-//! specification.
+//! Converts a record from the writer's schema to the reader's, by Avro's "Schema Resolution".
 //!
 //! Invariant: the output is valid for the reader's schema, and time and memory grow only with the
 //! bytes that are there. Nulls, empty records and defaults take no bytes, so they are counted.
@@ -19,7 +18,7 @@ use crate::fault::Fault;
 use crate::limits::{AVRO_DEPTH, avro_values};
 use crate::model::CodecError;
 
-/// What becomes of a field that only the writer has.
+/// How to handle a field that only the writer has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Surplus {
     Drop,
@@ -30,7 +29,7 @@ pub struct Resolver {
     writer: Arc<Types>,
     reader: Arc<Types>,
     surplus: Surplus,
-    /// One entry for each of the types.
+    /// Indexed by type id.
     written_units: Vec<Option<Unit>>,
     read_units: Vec<Option<Unit>>,
 }
@@ -45,7 +44,7 @@ impl Resolver {
         &self.reader
     }
 
-    /// Appends the rewritten value to `out`. Bytes at the top have their length in both.
+    /// Appends the resolved value to `out`. Top-level `bytes` are length-prefixed on both sides.
     pub fn resolve(&self, value: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
         let mut pass = Pass { resolver: self, input: Input::new(value, avro_values(value.len())), out };
         let result = pass.value(self.writer.root, self.reader.root, 0).and_then(|()| pass.input.finish());
@@ -62,13 +61,13 @@ impl Resolver {
         self.resolve(&value, out)
     }
 
-    /// Returns whether the writer can have written a record, even if the reader cannot read it.
+    /// Returns whether a record is valid for the writer's schema, regardless of the reader's.
     pub fn fits_writer(&self, data: &[u8]) -> bool {
         let mut input = Input::new(data, avro_values(data.len()));
         self.writer.is_bare() || skip(&self.writer, self.writer.root, 0, &mut input).and_then(|()| input.finish()).is_ok()
     }
 
-    /// Returns whether the schemas differ only in what no record shows, such as docs and defaults.
+    /// Returns whether the schemas differ only in docs, defaults and the like, not in encoding.
     pub fn changes_nothing(&self) -> bool {
         let is_alike = |(ours, theirs): (&Node, &Node)| match (&ours.kind, &theirs.kind) {
             _ if ours.full_name() != theirs.full_name() => false,
@@ -84,7 +83,7 @@ impl Resolver {
         reader.root == writer.root && self.read_units == self.written_units && reader.nodes.iter().zip(&writer.nodes).all(is_alike)
     }
 
-    /// Checks that a reader's type, which is not a union, gives a writer's values their meaning.
+    /// Checks that a non-union reader type can read the writer's type with the same unit.
     fn check(&self, written: Id, read: Id) -> Result<(), Fault> {
         let (theirs, ours) = (&self.writer[written], &self.reader[read]);
         Err(Fault::new(match (self.written_units[written], self.read_units[read]) {
@@ -98,7 +97,7 @@ impl Resolver {
     }
 }
 
-/// What the number of a logical type counts. Read in another unit, it would be another value.
+/// The decimal scale or time unit of a logical type. Reader and writer must agree on it.
 #[derive(Clone, Copy, PartialEq)]
 enum Unit {
     Scale(i64),
@@ -120,19 +119,17 @@ impl Unit {
     }
 }
 
-/// The rewriting of one record.
 struct Pass<'a> {
     resolver: &'a Resolver,
     input: Input<'a>,
     out: &'a mut Vec<u8>,
 }
 
-/// A field of the reader.
 struct Part {
     /// The position of the writer's field, or [`NO_SOURCE`].
     source: usize,
     position: usize,
-    /// Where its value lies in the output.
+    /// The range of the field's value in the output.
     span: Range<usize>,
 }
 
@@ -162,7 +159,7 @@ impl Pass<'_> {
     /// Returns the reader's type for a value. For a union's branch, it writes the position.
     fn target(&mut self, written: Id, mut read: Id) -> Result<Id, Fault> {
         let (reader, theirs) = (&*self.resolver.reader, &self.resolver.writer[written]);
-        // A stranger's names can be long, and each value has its own compared.
+        // Untrusted names can be long and are compared for every value, so charge for their length.
         self.input.spend(theirs.named.as_ref().map_or(0, |named| named.name.0.len() / 256))?;
         if let Kind::Union(branches) = &reader[read].kind {
             let position = matching::branch(reader, branches, 0..branches.len(), theirs);
@@ -252,7 +249,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Writes the default of a reader's field, and returns where it lies.
+    /// Writes the default of a reader's field, and returns its range in the output.
     fn default(&mut self, field: &Field, depth: usize) -> Result<Range<usize>, Fault> {
         let default = field.default.as_ref().ok_or_else(|| Fault::new("the record lacks it, and it has no default"))?;
         let start = self.out.len();

@@ -11,7 +11,7 @@ use super::text::listed;
 use super::types::{Kind, Node};
 use crate::limits::AVRO_DIGITS;
 
-/// How JSON states a value.
+/// The JSON representation of an Avro value.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Notation {
     /// Avro's JSON encoding: a union names its branch.
@@ -22,7 +22,7 @@ pub(super) enum Notation {
     Default,
 }
 
-/// A value that suits its type.
+/// A scalar value that has been checked against its type.
 pub(super) enum Scalar<'a> {
     Null,
     Boolean(bool),
@@ -69,7 +69,7 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
         (Kind::Bytes | Kind::Fixed(_), _) => match logical {
             Some(Logical::Decimal { precision, scale }) if scale <= AVRO_DIGITS => decimal(json, precision, scale).map(Scalar::Decimal),
             Some(Logical::Uuid) => logical::read_uuid(json.as_str()?).map(Scalar::Uuid),
-            // These decimals are shown as bytes, so an amount in quotes would become another one.
+            // These decimals are shown as bytes, so a quoted number would be misread.
             Some(Logical::Decimal { .. } | Logical::Other) if matches!(node.kind, Kind::Bytes) && number(json).is_some() => None,
             Some(Logical::Other) if matches!(node.kind, Kind::Bytes) => {
                 latin1(node, json).filter(|text| is_big_decimal(text)).map(Scalar::Latin1)
@@ -89,8 +89,7 @@ fn latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {
     (!matches!(node.kind, Kind::Fixed(size) if size != text.chars().count())).then_some(text)
 }
 
-/// Returns whether the characters are the bytes of a `big-decimal`: its digits with their length, and
-/// then its scale.
+/// Returns whether the characters encode a `big-decimal`: length-prefixed digits, then the scale.
 fn is_big_decimal(text: &str) -> bool {
     let bytes: Vec<u8> = text.chars().map(|c| c as u8).collect();
     let mut input = Input::new(&bytes, 0);
@@ -114,7 +113,7 @@ fn decimal(json: &Json<'_>, precision: usize, scale: usize) -> Option<BigInt> {
     logical::unscaled(&number(json)?, precision.min(2 * AVRO_DIGITS), scale)
 }
 
-/// Returns what to write for a value of the type, for a message.
+/// Describes the expected input, for error messages.
 pub(super) fn expectation(node: &Node, notation: Notation) -> String {
     if let Some(expectation) = node.logical.filter(|_| notation == Notation::Plain).and_then(Logical::expectation) {
         return expectation;
@@ -137,7 +136,7 @@ pub(super) fn expectation(node: &Node, notation: Notation) -> String {
 }
 
 impl Scalar<'_> {
-    /// `size` is that of a fixed type. Bytes without one get their length in front.
+    /// Encodes the value. `size` is set for a fixed type; other bytes get a length prefix.
     pub(super) fn write(&self, size: Option<usize>, out: &mut Vec<u8>) {
         match self {
             Scalar::Null => {}

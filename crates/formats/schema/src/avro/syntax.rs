@@ -6,7 +6,7 @@ use ottla_java::json::{Dialect, Parser, SyntaxError};
 
 use crate::limits::{AVRO_DEPTH, AVRO_DIGITS};
 
-/// A decimal may have a zero before its digits, and a stored schema may have three digits more.
+/// Three extra digits allow for a decimal's leading zero, and for numbers in stored schemas.
 pub(super) const RECORD: Dialect = Dialect { max_depth: AVRO_DEPTH, max_digits: AVRO_DIGITS + 3, ..Dialect::STANDARD };
 /// Half of a surrogate pair becomes `?` when Java encodes the canonical text.
 pub(super) const SCHEMA: Dialect = Dialect { has_comments: true, lone_surrogate: Some('?'), ..RECORD };
@@ -28,7 +28,7 @@ pub(super) fn has_big_integer(json: &Json<'_>) -> bool {
     }
 }
 
-/// Returns the value as a schema keeps it, unless it nests deeper than `depth`.
+/// Converts a value to the form stored in a schema. Returns `None` if it exceeds `depth`.
 pub(super) fn kept(json: &Json<'_>, depth: usize) -> Option<Json<'static>> {
     Some(match json {
         Json::Number(text) if !ottla_java::json::is_integer(text) => Json::Double(text.parse().ok()?),

@@ -10,13 +10,13 @@ use super::types::{Field, Id, Kind, Properties};
 use crate::model::{Schema, SchemaError};
 use crate::tags::{Edit, Entity, Found, PROPERTY, concrete, listed, replace};
 
-/// What the search has yet to visit. References can nest types too deep for the stack.
+/// A work list item. The search is iterative, because references can nest types very deeply.
 enum Next<'a> {
     Type(Id),
     Field { record: &'a str, name: &'a str, field: &'a Field },
 }
 
-/// The tags of the records that the schema refers to count too.
+/// Finds the schema's tags, including those of referenced records.
 pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaError> {
     let types = &*concrete::<AvroSchema>(schema)?.types;
     let (mut pending, mut visited) = (vec![Next::Type(types.root)], HashSet::new());
@@ -41,7 +41,6 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaE
     Ok(())
 }
 
-/// Returns the tags that the properties of a record or a field have.
 pub(super) fn among(properties: &Properties) -> IndexSet<String> {
     listed(properties.iter().find(|(name, _)| name == PROPERTY).map(|(_, value)| value)).unwrap_or_default()
 }
@@ -66,7 +65,7 @@ pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, Sc
 struct Index<'a> {
     /// The records by namespace and name.
     records: HashMap<(&'a str, &'a str), &'a Json<'a>>,
-    /// The outermost record of each name, which a path without a namespace means.
+    /// The outermost record of each name, used for paths without a namespace.
     outermost: HashMap<&'a str, &'a Json<'a>>,
     /// The fields by their record's address and their name.
     fields: HashMap<(usize, &'a str), &'a Json<'a>>,

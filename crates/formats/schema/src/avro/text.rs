@@ -12,7 +12,7 @@ pub(super) fn quoted(text: &str) -> String {
     }
 }
 
-/// Returns a few words for a value in a message.
+/// Describes a JSON value briefly, for error messages.
 pub(super) fn described(json: &Json<'_>) -> String {
     match json {
         Json::Null => "null".to_owned(),
@@ -26,7 +26,7 @@ pub(super) fn described(json: &Json<'_>) -> String {
     }
 }
 
-/// Joins the first of some names for a message.
+/// Joins the first few names, for error messages.
 pub(super) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     let mut shown: Vec<String> = names.by_ref().take(12).map(|name| name.escape_debug().take(200).collect()).collect();
     shown.extend(names.next().map(|_| "...".to_owned()));

@@ -7,11 +7,10 @@ use indexmap::{IndexMap, IndexSet};
 use super::logical::Logical;
 use super::syntax::Json;
 
-/// The position of a type in [`Types`]. A named type has one for all its uses; any other type has
-/// one for each.
+/// An index into [`Types`]. All uses of a named type share one; other types get one per use.
 pub type Id = usize;
 
-/// The attributes to which Avro gives no meaning of its own, in the order of the text.
+/// Custom (non-reserved) attributes, in source order.
 pub type Properties = Vec<(String, Json<'static>)>;
 
 #[derive(Debug, Default)]
@@ -40,7 +39,7 @@ impl Index<Id> for Types {
 #[derive(Debug)]
 pub struct Node {
     pub kind: Kind,
-    /// Records, enums and fixed types have it.
+    /// Set for records, enums and fixed types.
     pub named: Option<Box<Named>>,
     pub properties: Properties,
     /// The logical type, if the properties state one that is valid for the kind.
@@ -149,12 +148,10 @@ impl Named {
     }
 }
 
-/// Returns a name without its namespace.
 pub fn simple(name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(_, simple)| simple)
 }
 
-/// A full name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Name(pub(super) String);
 
@@ -178,7 +175,7 @@ impl Name {
 #[derive(Debug)]
 pub struct Record {
     pub fields: IndexMap<String, Field>,
-    /// Whether the text calls it `error`, as protocols do.
+    /// Whether the type is declared as `error`, as in Avro protocols.
     pub(super) is_error: bool,
 }
 

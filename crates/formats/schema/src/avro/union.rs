@@ -16,7 +16,6 @@ use super::scalar::{self, Notation};
 use super::syntax::Json;
 use super::types::{Id, Kind, Record, Types};
 
-/// Returns the position of the branch.
 pub(super) fn choose(types: &Types, branches: &[Id], json: &Json<'_>, notation: Notation) -> Option<usize> {
     let mut nodes = branches.iter().map(|&branch| &types[branch]);
     match json {

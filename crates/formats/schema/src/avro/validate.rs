@@ -1,5 +1,4 @@
-//! Checks that bytes are a binary record of a schema, for a broker that needs no JSON of it, and
-//! passes over the fields that a reader lacks.
+//! Validates binary Avro records without decoding them, and skips fields that a reader lacks.
 //!
 //! Invariant: it accepts the records that `decode` accepts, apart from the limits of each. A logical
 //! type counts as its underlying type.
@@ -9,7 +8,7 @@ use super::types::{Id, Kind, Record, Types};
 use crate::fault::Fault;
 use crate::limits::AVRO_DEPTH;
 
-/// A broker allows a short record fewer values than a consumer does, because it has many producers.
+/// The base value budget per record. Lower than a consumer's, as a broker serves many producers.
 const FREE_VALUES: usize = 1 << 16;
 const VALUES_PER_BYTE: usize = 64;
 
@@ -23,7 +22,7 @@ pub(super) fn validate(types: &Types, bytes: &[u8]) -> Result<(), Fault> {
     walk.input.finish()
 }
 
-/// Passes over a value that nobody reads. As in Java, its strings need not be UTF-8.
+/// Skips a value. As in Java, its strings need not be UTF-8.
 pub(super) fn skip(types: &Types, id: Id, depth: usize, input: &mut Input<'_>) -> Result<(), Fault> {
     let mut walk = Walk { types, input: *input, checks_strings: false };
     walk.value(id, depth).map(|()| *input = walk.input)

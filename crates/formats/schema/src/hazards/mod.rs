@@ -1,7 +1,7 @@
-//! Changes that a registry calls compatible, although a reader then gets other values than were
-//! written, or refuses the records. Each format has its rules in its own `hazards`.
+//! Finds hazards: schema changes that pass the compatibility check, but make readers misread or
+//! reject records. The rules are in each format's `hazards` module.
 //!
-//! Invariant: no verdict of the registry depends on this module. Those must equal Confluent's.
+//! Invariant: the registry's compatibility results, which must equal Confluent's, never use this.
 
 #[cfg(test)]
 mod tests;
@@ -12,12 +12,11 @@ use crate::compatibility::Policy;
 use crate::model::{Schema, SchemaError, SchemaType};
 use crate::{avro, json, protobuf};
 
-/// The hazards that one search reports.
 const REPORTED: usize = 1_000;
-/// The types, fields and keywords that one search visits.
+/// The maximum number of types, fields and keywords that one search visits.
 const STEPS: usize = 2_000_000;
 
-/// One way in which records come to harm.
+/// A schema change or flaw that can make readers misread or reject records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hazard {
     /// A name for scripts, such as `DECIMAL_SCALE_CHANGED`.
@@ -27,19 +26,17 @@ pub struct Hazard {
     pub reason: String,
 }
 
-/// Which of two schemas reads.
+/// Which schema is the reader: the newer one (`Backward`) or the older one (`Forward`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// The newer one.
     Backward,
-    /// The older one.
     Forward,
 }
 
 /// The tags of each field of a schema, by a name such as `Order.card`. Most fields have none.
 pub type Tags = BTreeMap<String, BTreeSet<String>>;
 
-/// Returns what `reader` gets wrong in the records of `writer`, given that the two are compatible.
+/// Returns the hazards of reading `writer`'s records with the compatible schema `reader`.
 pub fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, policy: Policy) -> Result<Vec<Hazard>, SchemaError> {
     let mut report = Report::default();
     match reader.schema_type() {
@@ -50,14 +47,14 @@ pub fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, p
     Ok(report.found)
 }
 
-/// Returns what is wrong with a schema on its own, although a registry takes it.
+/// Returns the flaws of a single schema that a registry would accept.
 pub fn within(schema: &dyn Schema) -> Result<Vec<Hazard>, SchemaError> {
     let mut report = Report::default();
     protobuf::hazards::within(schema, &mut report)?;
     Ok(report.found)
 }
 
-/// Returns the tags that stand in the text of a schema and of its dependencies.
+/// Returns the inline tags of a schema and its dependencies.
 pub fn tags(schema: &dyn Schema) -> Result<Tags, SchemaError> {
     let mut report = Report::default();
     match schema.schema_type() {
@@ -68,7 +65,7 @@ pub fn tags(schema: &dyn Schema) -> Result<Tags, SchemaError> {
     Ok(report.tags)
 }
 
-/// What a search has found, and what it has cost.
+/// The results and step count of a hazard search.
 #[derive(Default)]
 pub(crate) struct Report {
     found: Vec<Hazard>,
@@ -91,7 +88,7 @@ impl Report {
         }
     }
 
-    /// Returns the name of a member. Long names cost steps, because each repeats that of its owner.
+    /// Builds a qualified name. Long names cost steps, because each repeats its owner's name.
     pub(crate) fn name(&mut self, owner: &str, member: &str) -> Result<String, SchemaError> {
         self.spend(1 + (owner.len() + member.len()) / 32)?;
         Ok(if owner.is_empty() { member.to_owned() } else { format!("{owner}.{member}") })

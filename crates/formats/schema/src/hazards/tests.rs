@@ -90,7 +90,7 @@ fn an_avro_field_that_is_renamed_and_moved_is_found() {
     assert_eq!(found(&*old, &*fields(&[("id", "long"), ("email", "string")])), "FIELD_RENAMED R.email");
     assert_eq!(found(&*old, &*fields(&[("key", "long"), ("email", "string")])), "FIELD_RENAMED R.key, FIELD_RENAMED R.email");
     assert_eq!(found(&*old, &*fields(&[("id", "long"), ("age", "int")])), "");
-    // Each lost field is taken for one new field, and first for the one in its place.
+    // Each removed field is paired with one new field, preferably the one at its position.
     assert_eq!(found(&*old, &*fields(&[("count", "long"), ("key", "long"), ("mail", "string")])), "FIELD_RENAMED R.key");
 }
 

@@ -90,7 +90,7 @@ pub(super) fn enum_change(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Ch
     }
 }
 
-/// Compares the properties that one property requires beside it.
+/// Compares the sets of other properties that one property requires.
 pub(super) fn dependency_change(old: Option<&BTreeSet<u64>>, new: Option<&BTreeSet<u64>>) -> Option<Change> {
     let Some(old) = old else { return Some(Change("DEPENDENCY_ARRAY_ADDED", Harm::KeywordAdded)) };
     let Some(new) = new else { return Some(Change("DEPENDENCY_ARRAY_REMOVED", Harm::None)) };

@@ -1,7 +1,7 @@
 //! Copies a schema and what it refers to into one document for the validator.
 //!
-//! The validator so follows the same references as a comparison and has nothing to fetch. On the
-//! way this file measures the chains of subschemas, which the validator follows on its stack.
+//! The validator then resolves references like the compatibility check and fetches nothing. This
+//! also measures subschema chains, which the validator follows recursively.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const BASE_STATES: usize = 200;
 
 pub(super) struct Bundle {
     pub(super) schema: Value,
-    /// The tolls that the schema names by their index.
+    /// The validation cost of each subschema, which the bundled schema references by index.
     pub(super) tolls: Vec<Toll>,
     /// The longest chain of subschemas that apply to one value.
     pub(super) chain: usize,
@@ -54,20 +54,20 @@ pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result
         definitions.insert(index.to_string(), copier.copy(schema, index)?);
     }
     let (chain, order) = measure(&copier.subschemas)?;
-    // A cycle through `contains` can cut a chain on one value in two, so those are counted alone too.
+    // A cycle through `contains` can hide part of a chain, so also check without following it.
     for follows_contains in [false, true] {
         check_unevaluated(&copier.subschemas, follows_contains)?;
     }
     check_evaluated_names(&copier.subschemas, &order)?;
     shorten_references(&mut definitions, &copier.subschemas, &order);
-    // Under a keyword of our own they escape the meta-schema, which refuses more than a registry.
+    // A custom keyword bypasses the meta-schema, which is stricter than a registry.
     let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
     let visits = if copier.has_alternatives { visits(&copier.subschemas, &order, root) } else { Vec::new() };
     let is_for_java = copier.patterns.keys().any(|pattern| has_horizontal_space(pattern));
     Ok(Bundle { schema, tolls: copier.tolls, chain, visits, is_for_java })
 }
 
-/// Makes a `$ref` that leads to another `$ref` lead to its end, because following one has no toll.
+/// Collapses `$ref` chains, because following a `$ref` is not charged to the step budget.
 fn shorten_references(definitions: &mut Map<String, Value>, subschemas: &[Subschema<'_>], order: &[usize]) {
     for index in order {
         let reference = |index: &usize| definitions.get(&index.to_string()).filter(|it| it.as_object().is_some_and(is_only_reference));
@@ -81,15 +81,15 @@ fn shorten_references(definitions: &mut Map<String, Value>, subschemas: &[Subsch
 
 #[derive(Default)]
 struct Subschema<'a> {
-    /// The `$ref` below which it stands.
+    /// The enclosing `$ref`, for error messages.
     place: &'a str,
     /// The subschemas that apply to the same value.
     applies: Vec<usize>,
-    /// Those of its `properties`, of which one applies to a member.
+    /// The subschemas in `properties`. At most one applies to each member.
     properties: Vec<usize>,
-    /// The others that apply to a member or an item.
+    /// The other subschemas that apply to members or items.
     inner: Vec<usize>,
-    /// The one of those that is its `contains`.
+    /// The entry of `inner` that is the `contains` subschema.
     contains: Option<usize>,
     /// Whether it has `unevaluatedProperties` or `unevaluatedItems`.
     has_unevaluated: bool,
@@ -178,7 +178,7 @@ impl<'a> Copier<'a> {
                     let mut map = Map::new();
                     for (name, member) in value.members().into_iter().flatten() {
                         let mut key = if keyword == "patternProperties" { self.pattern(name)? } else { name.to_string() };
-                        // Two patterns can have one spelling, so the later gets an empty prefix.
+                        // Translated patterns can collide, so add a no-op prefix.
                         if map.contains_key(&key) {
                             key = format!("(?:{}){{0}}{key}", map.len());
                             self.spend(&key, name)?;
@@ -194,7 +194,7 @@ impl<'a> Copier<'a> {
         Ok(self.toll(schema, &copy, index).levy(copy, &mut self.tolls))
     }
 
-    /// Returns the toll of a subschema that has been copied.
+    /// Returns the validation cost of a copied subschema.
     fn toll(&self, schema: &Json, copy: &Map<String, Value>, index: usize) -> Toll {
         let copied = |keyword: &str| schema.get(keyword).filter(|_| copy.contains_key(keyword));
         let matching = |pattern: &str| self.patterns.get(pattern).cloned();
@@ -208,7 +208,7 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Returns a pattern as the validator must get it.
+    /// Translates a pattern to the validator's regex syntax.
     fn pattern(&mut self, pattern: &'a str) -> Result<String, SchemaError> {
         let escaped = with_posix_classes(&with_literal_hyphens(pattern));
         if !self.patterns.contains_key(pattern) {
@@ -218,7 +218,7 @@ impl<'a> Copier<'a> {
         Ok(if matches!(self.syntax, PatternSyntax::Engine) { with_ascii_classes(&escaped) } else { escaped })
     }
 
-    /// Counts the states of a pattern, which the schema has as `written`. Returns what a match costs.
+    /// Counts a pattern's states and returns its matching cost. `written` is the original text.
     fn spend(&mut self, pattern: &str, written: &str) -> Result<Matching, SchemaError> {
         let refusal = |why: &str| format!("cannot validate records: the pattern '{}' {why}", excerpt(written));
         let pattern = with_ascii_classes(pattern);
@@ -258,9 +258,8 @@ fn with_literal_hyphens(pattern: &str) -> String {
     pattern.split("\\\\").map(escape).collect::<Vec<_>>().join("\\\\")
 }
 
-/// Returns the longest chain, and an order in which each subschema follows those that it applies.
-/// It refuses a chain that never ends, and chains that fork and meet so often that following all of
-/// them would take too long.
+/// Returns the longest subschema chain and a topological order (applied subschemas first). Rejects
+/// cycles, and graphs with too many paths to validate in reasonable time.
 fn measure(subschemas: &[Subschema<'_>]) -> Result<(usize, Vec<usize>), SchemaError> {
     // For each finished subschema: its longest chain, and how many subschemas it applies.
     let mut sizes: Vec<Option<(usize, usize)>> = vec![None; subschemas.len()];
@@ -291,7 +290,7 @@ fn measure(subschemas: &[Subschema<'_>]) -> Result<(usize, Vec<usize>), SchemaEr
     Ok((sizes.iter().flatten().map(|size| size.0).max().unwrap_or(1), order))
 }
 
-/// Refuses a chain with too many `unevaluated` keywords. A chain ends where it returns to itself.
+/// Rejects a subschema chain with too many `unevaluated` keywords. A cycle ends the chain.
 fn check_unevaluated(subschemas: &[Subschema<'_>], follows_contains: bool) -> Result<(), SchemaError> {
     let mut counts = vec![0; subschemas.len()];
     let mut is_entered = vec![false; subschemas.len()];

@@ -14,17 +14,16 @@ use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Codec, CodecError, SchemaError};
 
-/// What an error costs by itself, in bytes of JSON.
+/// The fixed cost of one validation error, in equivalent bytes of JSON.
 const ERROR_BYTES: usize = 16;
 
 pub(super) struct JsonCodec {
     validator: Option<Validator<Metered>>,
-    /// How deep a record may nest.
     max_depth: usize,
     /// The [`visits`](Bundle::visits) of the schema. To find the place of an error,
     /// the validator follows every alternative at every level, and copies the value for each.
     visits: Vec<usize>,
-    /// The most bytes of the schema that one of those errors copies.
+    /// The maximum number of schema bytes that one validation error copies.
     quoted_bytes: usize,
 }
 
@@ -52,7 +51,7 @@ impl JsonCodec {
         })
     }
 
-    /// Returns why a record, which was read from `text`, is refused.
+    /// Validates a record that was parsed from `text`.
     fn validate(&self, validator: &Validator<Metered>, record: &Value, text: &str) -> Result<(), String> {
         let steps = limits::json_validation_steps(text.len());
         let is_valid = meter::within(steps, || validator.is_valid(Counted(record))).ok_or_else(|| {
@@ -70,7 +69,7 @@ impl JsonCodec {
         }
     }
 
-    /// Returns whether the search for the place of a record's error is cheap enough.
+    /// Returns whether locating the record's validation error is cheap enough.
     fn can_explain(&self, text: &str) -> bool {
         let bytes = text.len() + self.quoted_bytes + ERROR_BYTES;
         let levels = self.visits.partition_point(|visits| visits.saturating_mul(bytes) <= limits::JSON_ERROR_BYTES);
@@ -102,7 +101,7 @@ fn describe(error: &ValidationError<'_>) -> String {
     format!("#{}: {}", excerpt(&error.instance_path().to_string()), excerpt(&reason))
 }
 
-/// Returns roughly the bytes of a schema, and raises `quoted` to the most that an error copies.
+/// Estimates a schema's size, and raises `quoted` to the largest part that an error can copy.
 fn size(schema: &Value, quoted: &mut usize) -> usize {
     2 + match schema {
         Value::String(text) => text.len(),

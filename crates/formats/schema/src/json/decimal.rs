@@ -26,7 +26,7 @@ impl Factor {
         self.0.as_bigint_and_scale() == other.0.as_bigint_and_scale()
     }
 
-    /// Returns whether `divisor` divides this number. One of over 128 bits divides only zero.
+    /// Returns whether `divisor` divides this number. A divisor over 128 bits divides only zero.
     pub(super) fn is_multiple_of(&self, divisor: &Factor) -> bool {
         if self.is_zero() || divisor.is_zero() {
             return !divisor.is_zero();

@@ -60,7 +60,6 @@ pub(super) fn read(text: &str) -> Result<Json, SchemaError> {
     Ok(with_java_numbers(root, false)?.into_owned())
 }
 
-/// Reads the dependencies, each with its name.
 pub(super) fn read_all(dependencies: &[Dependency]) -> Result<Vec<(&str, Json)>, SchemaError> {
     let mut documents = Vec::new();
     for Dependency { name, text } in dependencies {
@@ -185,7 +184,7 @@ impl<'a> Documents<'a> {
         Ok(scope)
     }
 
-    /// Returns what the `$ref` of the subschema `from` names, or why it names nothing.
+    /// Resolves the `$ref` of the subschema `from`.
     pub(super) fn resolve(&self, from: &Json, reference: &str) -> Result<Target<'a>, String> {
         let (address, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let uri = join(&self.scope(from).base, address).map_err(|error| error.to_string())?;
@@ -199,7 +198,8 @@ impl<'a> Documents<'a> {
             "" => Some(resource),
             _ => follow(resource, fragment)
                 .or_else(|| self.resources.get(&format!("{}#{fragment}", self.scope(resource).base)).copied())
-                // Generators give subschemas ids such as "item", and still point from the top.
+                // Some generators give subschemas ids such as "item", but use root-relative
+                // pointers.
                 .or_else(|| follow(self.root, fragment).filter(|_| address.is_empty())),
         };
         found.map(Target::Schema).ok_or_else(|| format!("'{}' points to nothing", excerpt(reference)))
@@ -215,8 +215,7 @@ impl<'a> Documents<'a> {
         self.resources.keys().map(String::as_str).filter(|uri| !uri.is_empty() && !uri.contains('#'))
     }
 
-    /// Returns the subschemas that refer to a missing document, each with the address as it is
-    /// written and as it is resolved.
+    /// Returns the subschemas that reference a missing document, with the raw and resolved URI.
     pub(super) fn missing(&self) -> impl Iterator<Item = Result<(&'a Json, &'a str, String), SchemaError>> {
         let resolved = self.references.iter().map(|&(schema, reference)| {
             let address = without_fragment(reference);
@@ -259,8 +258,7 @@ pub(super) fn split_origin(uri: &str) -> (&str, &str) {
     uri.split_at(scheme + authority)
 }
 
-/// Resolves `address` against `base`. Unlike in RFC 3986 the base may be relative, because the name
-/// of a reference can be any text.
+/// Resolves `address`. Unlike in RFC 3986, `base` may be relative: reference names are arbitrary.
 pub(super) fn join(base: &str, address: &str) -> Result<String, SchemaError> {
     if base.len() + address.len() > limits::JSON_URI_BYTES {
         return Err(SchemaError::TooLarge(format!("the URI '{}' exceeds {} bytes", excerpt(address), limits::JSON_URI_BYTES)));

@@ -1,7 +1,7 @@
-//! A schema in the form in which two are compared: a graph whose nodes each have one shape.
+//! The graph of subschemas on which JSON Schemas are compared. Each node has one shape.
 //!
-//! A subschema that says several things, such as a `type` and an `enum`, is an `allOf` of them. The
-//! registry's verdicts depend on this form, so it follows Confluent's and not the specification.
+//! A subschema with several constraints, such as `type` and `enum`, becomes an `allOf`. This
+//! follows Confluent instead of the specification, because compatibility results depend on it.
 
 use std::collections::BTreeSet;
 
@@ -81,11 +81,11 @@ pub(super) struct Combination {
     pub(super) members: IndexMap<u64, NodeId>,
     /// Whether exactly one member was written.
     pub(super) is_single: bool,
-    /// Whether this `allOf` only stands for the several things that one subschema says.
+    /// Whether this `allOf` was synthesized from several constraints of one subschema.
     pub(super) is_implied: bool,
 }
 
-/// What a schema allows beyond the properties or the items that it lists.
+/// The rule for additional properties or items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Additional {
     #[default]

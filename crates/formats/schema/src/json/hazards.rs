@@ -1,9 +1,8 @@
-//! Finds what a JSON Schema demands of records and an earlier one did not, where a registry does not
-//! look: behind a chain of `$ref`s, under `then` and `else`, and in keywords that it ignores.
+//! Finds tightened JSON Schema constraints that a registry's compatibility check misses: behind
+//! `$ref` chains, under `then` and `else`, and in keywords that it ignores.
 //!
-//! Each subschema of the reader is held against all those of the writer that apply to the same
-//! value. One of them must be at least as strict. Under `not` the two change places, because there
-//! the wider subschema refuses more.
+//! Each reader subschema is compared with all writer subschemas for the same value, one of which
+//! must be at least as strict. Under `not` the roles swap: a wider subschema rejects more.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -71,7 +70,7 @@ struct Place {
     field: String,
     /// A keyword such as `then`, if the subschema applies only there.
     branch: Option<&'static str>,
-    /// Whether the reader and the writer have changed places.
+    /// Whether reader and writer are swapped, as under `not`.
     is_negated: bool,
 }
 
@@ -92,16 +91,16 @@ struct Search<'a, 'r> {
     parties: [[Party<'a>; 2]; 2],
     policy: Policy,
     report: &'r mut Report,
-    /// The addresses of what has been waiting.
+    /// The addresses of the subschemas that have already been queued.
     seen: HashSet<(usize, Vec<usize>)>,
     waiting: VecDeque<(&'a Json, Vec<&'a Json>, Place)>,
     fingerprints: HashMap<usize, u64>,
-    /// The fields with another type, which their alternatives would report once more.
+    /// The fields whose type change was already reported, to avoid duplicates from alternatives.
     retyped: HashSet<String>,
 }
 
 impl<'a> Search<'a, '_> {
-    /// Without any subschemas, the writer allows every value.
+    /// Queues a comparison. An empty `written` means that the writer allows every value.
     fn visit(&mut self, schema: &'a Json, written: Vec<&'a Json>, place: &Place) -> Result<(), SchemaError> {
         self.report.spend(4 + written.len() + place.field.len() / 32)?;
         let mut addresses: Vec<usize> = written.iter().map(|schema| schema.address()).collect();
@@ -152,7 +151,7 @@ impl<'a> Search<'a, '_> {
                     self.constants(&allowed, &written, place)?;
                     continue;
                 }
-                // What the writer does not say here may follow from its alternatives or its constants.
+                // The writer's alternatives or constants may imply an omitted constraint.
                 self.descend(schema, (keyword, value), &written, !has_alternatives && !has_constants, place)?;
                 let is_stated = values(&written, keyword).next().is_some();
                 match &**keyword {
@@ -168,8 +167,8 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    /// Pairs the subschemas under one keyword of the reader with the writer's. Those that the
-    /// writer lacks count only if it `says_all` in `written`.
+    /// Pairs the subschemas under one reader keyword with the writer's. One that the writer lacks
+    /// is reported only if `says_all`, which means that `written` has all of its constraints.
     fn descend(
         &mut self,
         schema: &'a Json,
@@ -184,8 +183,7 @@ impl<'a> Search<'a, '_> {
                     self.report.spend(written.len() / 8)?;
                     let place = self.inside(place, name)?;
                     let same: Vec<&Json> = values(written, keyword).filter_map(|map| map.get(name)).collect();
-                    // Records seldom have a property that their schema does not list, but a `not`
-                    // that drops one refuses more.
+                    // Undeclared properties are rare, but a `not` that drops one rejects more.
                     if !same.is_empty() || (says_all && place.is_negated) {
                         self.visit(member, same, &place)?;
                     }
@@ -205,7 +203,7 @@ impl<'a> Search<'a, '_> {
             }
             ("contains" | "additionalProperties" | "propertyNames", Json::Object(_)) => {
                 let same: Vec<&Json> = values(written, keyword).collect();
-                // A new one of the other two is an assertion.
+                // Adding either of the other two keywords is reported as a new assertion.
                 let may_be_new = says_all && keyword == "additionalProperties" && self.policy != Policy::Lenient;
                 if same.is_empty() && !may_be_new {
                     return Ok(());
@@ -226,8 +224,7 @@ impl<'a> Search<'a, '_> {
         if ends_before || (theirs.is_empty() && !says_all) { Ok(()) } else { self.visit(ours, theirs, place) }
     }
 
-    /// Pairs each dependency, which is a subschema or a list of names, with all that the writer
-    /// demands of an object that has the same property.
+    /// Pairs each property dependency with the writer's constraints on objects with that property.
     fn dependencies(
         &mut self,
         (keyword, ours): (&str, &'a Json),
@@ -247,7 +244,7 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    /// Pairs a `not` with the writer's of the same text, or else with its only one.
+    /// Pairs a `not` with the writer's identical `not`, or else with its only one.
     fn negation(&mut self, ours: &'a Json, written: &[&'a Json], written_types: TypeSet, place: &Place) -> Result<(), SchemaError> {
         let refused = applied(self.reader, &[ours], self.report)?;
         if !self.parties[usize::from(place.is_negated)][0].types(&refused, self.report)?.meets(written_types) {
@@ -305,7 +302,7 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    /// Returns the writer's types.
+    /// Compares the allowed types, and returns the writer's.
     fn types(&mut self, read: &[&'a Json], written: &[&'a Json], place: &Place) -> Result<TypeSet, SchemaError> {
         let [reader, writer] = &mut self.parties[usize::from(place.is_negated)];
         let (ours, theirs) = (reader.types(read, self.report)?, writer.types(written, self.report)?);
@@ -381,8 +378,7 @@ impl<'a> Search<'a, '_> {
     }
 }
 
-/// Returns the values that a keyword allows, if it lists them all. An enum whose values have titles
-/// is written as alternatives.
+/// Returns the values that a keyword enumerates, including titled values written as alternatives.
 fn constants<'a>(keyword: &str, value: &'a Json) -> Option<Vec<&'a Json>> {
     let of_alternative =
         |alternative: &'a Json| ["const", "enum", "type"].into_iter().find_map(|name| constants(name, alternative.get(name)?));
@@ -395,13 +391,13 @@ fn constants<'a>(keyword: &str, value: &'a Json) -> Option<Vec<&'a Json>> {
     }
 }
 
-/// Returns each list of all the values that one of the subschemas allows.
+/// Returns the enumerated values of each subschema that has them.
 fn constant_lists<'a>(schemas: &[&'a Json]) -> impl Iterator<Item = Vec<&'a Json>> {
     let keywords = ["enum", "const", "type", "anyOf", "oneOf"].into_iter();
     keywords.flat_map(move |keyword| values(schemas, keyword).filter_map(move |value| constants(keyword, value)))
 }
 
-/// Returns whether every value that meets the writer's value of a keyword meets the reader's.
+/// Returns whether the writer's constraint `theirs` implies the reader's constraint `ours`.
 fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
     match (theirs, ours) {
         (Json::Number(theirs), Json::Number(ours)) if keyword == "multipleOf" => {
@@ -416,7 +412,7 @@ fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
     }
 }
 
-/// Returns whether the reader's keyword demands nothing, or only what other keywords of the writer do.
+/// Returns whether the reader's keyword has no effect or is implied by other writer keywords.
 fn is_met_anyway(keyword: &str, ours: &Json, written: &[&Json]) -> bool {
     let Some(bound) = number(ours) else {
         return keyword == "pattern" && matches!(ours, Json::String(pattern) if pattern.is_empty() || pattern == ".*");
@@ -443,7 +439,6 @@ fn required_names(schema: &Json) -> impl Iterator<Item = &str> {
     items(Some(schema.get("required").unwrap_or(schema))).iter().filter_map(Json::as_str)
 }
 
-/// Returns whether a subschema is closed to a property.
 fn forbids(schema: &Json, name: &str) -> bool {
     let unlisted = schema.get("additionalProperties").filter(|_| schema.get("patternProperties").is_none());
     matches!(schema.get("properties").and_then(|properties| properties.get(name)).or(unlisted), Some(Json::Bool(false)))
@@ -454,7 +449,7 @@ fn tuple(schema: &Json) -> &[Json] {
     items(schema.get("prefixItems").or(schema.get("items")))
 }
 
-/// Returns the subschema of all other items.
+/// Returns the subschema for the items after the tuple prefix.
 fn further_items(schema: &Json) -> Option<&Json> {
     schema.get("items").and_then(|items| if let Json::Array(_) = items { schema.get("additionalItems") } else { Some(items) })
 }

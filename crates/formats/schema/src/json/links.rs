@@ -1,4 +1,4 @@
-//! The names that a JSON Schema has and those that it refers to, for code that looks for its files.
+//! Lists a JSON Schema's ids and external references, for code that loads its files.
 //!
 //! A URI here is relative to the place of the document, unless an `$id` makes it absolute.
 
@@ -16,13 +16,13 @@ use crate::model::SchemaError;
 pub struct Link {
     /// The `$ref` without its fragment.
     pub written: String,
-    /// The same, resolved against the `$id`s around it.
+    /// The `$ref` resolved against the enclosing `$id`s.
     pub uri: String,
 }
 
 #[derive(Debug, Default)]
 pub struct Links {
-    /// The `$id` of the document, or an empty text.
+    /// The document's `$id`, or an empty string.
     pub id: String,
     /// The ids of the document and of its subschemas.
     pub ids: Vec<String>,
@@ -59,8 +59,8 @@ pub fn absolute_path(uri: &str) -> Option<&str> {
     (!origin.is_empty()).then_some(path)
 }
 
-/// Returns the schema with only the fragment of each `$ref` that is among `own`. Those name the
-/// schema's own file, and a registry does not know what that is called.
+/// Reduces each `$ref` in `own` to its fragment. Those references use the schema's own file name,
+/// which a registry does not know.
 pub fn without_own_name(text: &str, own: &[Link]) -> Result<String, SchemaError> {
     let mut root = documents::read(text)?;
     let referrers = own_referrers(&root, own)?;

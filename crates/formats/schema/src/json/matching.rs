@@ -1,4 +1,4 @@
-//! What it costs to hold a string against a pattern, in the steps of the `meter`.
+//! Estimates the cost of a regex match, in validation steps (see `meter`).
 
 use std::sync::OnceLock;
 
@@ -7,18 +7,18 @@ use fancy_regex::{Assertion, Expr, Regex, RegexBuilder};
 use super::meter::spend;
 use crate::limits;
 
-/// The places of a pattern that one step advances by a byte. It is seldom that the engine must
-/// follow each by itself.
+/// The number of active regex positions that cost one step per byte. The engine rarely has to track
+/// them individually.
 const STEP_PLACES: usize = 4;
-/// A pattern with fewer places at once costs about as much as reading the string.
+/// With fewer active positions than this, a match costs about as much as reading the string.
 const FEW_PLACES: usize = 8;
-/// The bytes that one step searches without following places one by one.
+/// The bytes per step for a scan that does not track individual positions.
 const STEP_SCAN_BYTES: usize = 64;
-/// The limits under which a pattern that backtracks is tried, before the validator's own.
+/// The increasing backtrack limits that are tried before the validator's own.
 const TRIALS: [usize; 3] = [64, 1_024, 16_384];
 
 pub(super) struct Matching {
-    /// How many places of the pattern can be candidates for one byte.
+    /// The maximum number of regex positions that are active for one input byte.
     places: usize,
     /// Whether the pattern can read the rest of the string again for each byte.
     rescans: bool,
@@ -40,7 +40,7 @@ impl Matching {
         self.places < FEW_PLACES && self.backtracking.is_none()
     }
 
-    /// Spends the steps of a match, and returns whether the validation may go on.
+    /// Charges the cost of a match, and returns whether any budget is left.
     pub(super) fn pay(&self, text: &str) -> bool {
         let scan = 1 + text.len() / STEP_SCAN_BYTES;
         let rescans = if self.rescans { scan.saturating_mul(text.len()) } else { 0 };
@@ -81,7 +81,7 @@ fn is_anchored(expr: &Expr) -> bool {
     }
 }
 
-/// A search for `.{1,5000}` ends with the first character, because nothing must follow.
+/// Drops optional trailing repetitions: a search for `.{1,5000}` ends at the first character.
 fn drop_optional_end(expr: &mut Expr) {
     match expr {
         Expr::Repeat { lo, hi, .. } => *hi = *lo,
@@ -90,7 +90,7 @@ fn drop_optional_end(expr: &mut Expr) {
     }
 }
 
-/// The characters that a part of a pattern matches, and what it adds to a [`Matching`].
+/// The length range of a subexpression, and its contribution to the matching cost.
 #[derive(Clone, Copy, Default)]
 struct Extent {
     shortest: usize,
@@ -106,8 +106,8 @@ impl Extent {
     }
 }
 
-/// `starts` is the number of offsets in the string at which the part can begin. With one, only one
-/// of the 5,000 places of `.{5000}` is a candidate at a time.
+/// `starts` is the number of offsets at which the subexpression can begin. If it is 1, only one of
+/// the 5,000 positions of `.{5000}` is active at a time.
 fn measure(expr: &Expr, starts: usize) -> Extent {
     match expr {
         Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => Extent { shortest: 1, longest: 1, places: 1, rescans: false },

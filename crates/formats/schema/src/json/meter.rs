@@ -1,8 +1,7 @@
-//! Counts the steps of a validation, and ends it when they are used up.
+//! Enforces a step budget on JSON Schema validation.
 //!
-//! The validator has no limit of its own, but it reads a record only through the traits that this
-//! file implements. So each look at a value costs steps here. Once none are left, every value seems
-//! to have no content, and the validator soon returns a verdict, which [`within`] discards.
+//! The validator has no limit, but reads records only through the traits here, which charge each
+//! access. Once the budget is spent, all values appear empty and [`within`] discards the result.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -18,7 +17,7 @@ const STEP_BYTES: usize = 8;
 const FEW_ITEMS: usize = 8;
 
 thread_local! {
-    /// The steps that remain. The validator makes values of its own, which could not carry them.
+    /// The remaining steps. Thread-local, because the validator also creates values of its own.
     static LEFT: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -29,7 +28,7 @@ pub(super) fn within<T>(steps: usize, validation: impl FnOnce() -> T) -> Option<
     (LEFT.get() > 0).then_some(result)
 }
 
-/// Returns whether the validation may go on after these steps.
+/// Charges `steps`, and returns whether any budget is left.
 #[inline]
 pub(super) fn spend(steps: usize) -> bool {
     let left = LEFT.get().saturating_sub(steps);
@@ -42,7 +41,7 @@ fn spend_on(text: &str) -> bool {
     spend(1 + text.len() / STEP_BYTES)
 }
 
-/// The kind of record that a validator with a limit takes.
+/// The JSON representation that makes the validator charge steps for each access.
 pub(super) struct Metered;
 
 impl Json for Metered {
@@ -170,8 +169,7 @@ impl<'a> Iterator for Counted<std::slice::Iter<'a, Value>> {
     }
 }
 
-/// The validator's own comparison starts again where two objects differ in their order, which
-/// doubles its time with each level.
+/// Compares values. The validator's version is exponential in depth if member order differs.
 fn are_equal(one: &Value, other: &Value) -> bool {
     match (one, other) {
         _ if !spend(1) => false,

@@ -1,10 +1,10 @@
 //! JSON Schema, from draft 4 to 2020-12, as Confluent's registry treats it.
 //!
-//! `text` reads JSON, and `documents` resolves references. `load` checks a schema and
-//! turns it into a `graph`; `compare` holds two graphs against each other, and `report` words the
-//! result. `codec` validates records against the `bundle` of a schema and its dependencies, within
-//! the steps that `meter`, `tolls` and `matching` count. `tags` finds and edits tags.
-//! `hazards` looks where the registry's comparison does not, and `links` serves the loading of files.
+//! `text` reads JSON, and `documents` resolves references. `load` checks a schema and turns it into
+//! a `graph`; `compare` compares two graphs, and `report` formats the result. `codec` validates
+//! records against the `bundle` of a schema and its dependencies, within the steps that `meter`,
+//! `tolls` and `matching` count. `tags` finds and edits tags. `hazards` looks where the registry's
+//! comparison does not, and `links` serves the loading of files.
 
 mod assertions;
 mod bundle;
@@ -36,7 +36,7 @@ use self::text::Json;
 use crate::compatibility::Policy;
 use crate::model::{Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
 
-/// A registry holds many schemas and compares few, so this keeps the text and nothing larger.
+/// A JSON Schema. Only its text is kept, because a registry stores many and compares few.
 #[derive(Debug)]
 struct JsonSchema {
     canonical: String,

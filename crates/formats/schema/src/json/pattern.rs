@@ -1,11 +1,11 @@
-//! What a pattern means to Java, and what compiling it costs.
+//! Translates Java regex syntax, and estimates the cost of compiling a pattern.
 //!
-//! The validator matches patterns itself, and `matching` must know the program that it runs. So
-//! `ottla_wire`'s translation, which shows neither its program nor its steps, cannot serve here.
+//! `ottla_wire`'s translation is unsuitable here: the validator runs the regex itself, and
+//! `matching` needs the program and its steps, which that translation hides.
 
 use fancy_regex::Expr;
 
-/// The most that one repeated class costs. The engine refuses to compile more, and the validator
+/// The maximum cost of one repeated class. The engine refuses to compile more, and the validator
 /// only counts the characters for `^.{1,100000}$`.
 const CLASS_STATES: usize = 200_000;
 

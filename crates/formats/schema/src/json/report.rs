@@ -1,4 +1,4 @@
-//! The differences that a comparison finds, and their words: the registry's, and plain ones.
+//! The differences between two JSON Schemas, formatted as registry messages and in plain words.
 
 use std::fmt::Write;
 
@@ -47,7 +47,6 @@ impl Change {
         self.1 != Harm::None && !(policy == Policy::Lenient && LENIENT.contains(&self.0))
     }
 
-    /// Returns the description of a verbose response.
     fn description(self, path: &str) -> String {
         let (r, w) = (Incompatibility::READER, Incompatibility::WRITER);
         let at = format!("at path '{path}'");
@@ -109,7 +108,7 @@ impl Change {
     }
 }
 
-/// The way from a subschema to one of its keywords or children.
+/// A path segment from a subschema to one of its keywords or children.
 #[derive(Clone, Copy)]
 pub(super) enum Step<'a> {
     Here,
@@ -131,15 +130,14 @@ pub(super) struct Outcome<'a> {
     pub(super) breaks: bool,
 }
 
-/// All outcomes of a comparison. Shared subschemas share theirs, so it stays small even where the
-/// paths to a difference are too many to list.
+/// All results of a comparison. Shared subschemas share a result, which avoids a path explosion.
 pub(super) struct Report<'a> {
     pub(super) outcomes: Vec<Outcome<'a>>,
     pub(super) root: usize,
 }
 
 impl Report<'_> {
-    /// Lists the breaking changes. `title` is the name by which people know the whole record.
+    /// Lists the breaking changes. `title` is the display name of the root record.
     pub(super) fn incompatibilities(&self, policy: Policy, title: &str) -> Vec<Incompatibility> {
         let (mut found, mut bytes) = (Vec::new(), 0);
         let mut stack = vec![(Step::Here, self.outcomes[self.root].findings.iter())];

@@ -1,4 +1,4 @@
-//! JSON Schema through the traits that its users see.
+//! Tests of JSON Schema through the public traits.
 
 use std::collections::BTreeSet;
 
@@ -240,7 +240,7 @@ fn a_horizontal_space_is_no_hex_digit() {
     }
 }
 
-/// Returns a test of strings against a pattern, unless the pattern is refused.
+/// Returns a matcher for the pattern, or `None` if the pattern is rejected.
 fn finder(pattern: &str) -> Option<impl Fn(&str) -> bool + use<>> {
     let codec = validating(&*with(&json!({"pattern": pattern}), &[]).ok()?).ok()?;
     Some(move |text: &str| encode(&*codec, &json!(text).to_string()).is_ok())
@@ -329,7 +329,7 @@ fn a_chain_may_have_twelve_unevaluated_keywords() {
         }
         let longest = modern(chain(12, links[0], json!({}))).unwrap();
         assert!(encode(&*longest, fits).is_ok() && encode(&*longest, unfit).is_err());
-        // Subschemas beside each other lie on different chains.
+        // Sibling subschemas are on different chains.
         assert!(modern(json!({"anyOf": vec![json!({keyword: false}); 13]})).is_ok());
     }
     assert!(modern(json!({"contains": {"$ref": "#"}, "unevaluatedItems": false})).is_ok());

@@ -1,5 +1,4 @@
-//! The JSON of schemas and records as Confluent's registry reads it, which decides a schema's
-//! canonical text and so its id.
+//! Parses JSON like Confluent's registry, which determines a schema's canonical text and id.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -16,8 +15,7 @@ pub(super) fn dialect(max_depth: usize) -> Dialect {
     Dialect { has_nan: true, max_depth, ..Dialect::STANDARD }
 }
 
-/// Gives each number the text that Java's `BigDecimal` prints. Only an exponent, a negative zero or
-/// many zeros after the point can make that another one.
+/// Formats numbers like `BigDecimal`. This affects only exponents, -0 and very small fractions.
 ///
 /// With `keeps_signs`, -0.0 stays, because a reader of doubles tells it from 0.0.
 pub(super) fn with_java_numbers(mut root: json::Json<'_>, keeps_signs: bool) -> Result<json::Json<'_>, SyntaxError> {

@@ -1,7 +1,7 @@
-//! Keywords that the bundle adds to a schema, for work that the `meter` would not see.
+//! Custom keywords that charge the validation budget for work that `meter` cannot observe.
 //!
 //! The validator tries alternatives such as `false` without looking at the value, and it reads a
-//! string once however costly the pattern is. A toll spends the steps of such work beforehand.
+//! string once however costly the pattern is. These keywords charge for it up front.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,22 +14,22 @@ use super::matching::Matching;
 use super::meter::{Counted, Metered, key, paid_key, spend};
 use super::pattern::{calls_group, states};
 
-/// The keyword of a [`Toll`]. Its value is an index into the bundle's tolls.
+/// The keyword for a [`Toll`]. Its value is an index into the bundle's list of them.
 pub(super) const TOLL: &str = "toll";
 /// The keyword of an [`EnumSet`]. Its value is that of the `enum` which it replaces.
 pub(super) const ENUM_SET: &str = "enumSet";
 
-/// So many values of an `enum`, or cheap patterns for names, may be tried one by one.
+/// The maximum number of `enum` values or cheap name patterns that are tried one by one.
 const FEW: usize = 16;
-/// The steps of an exact division of small numbers.
+/// The cost in steps of an exact division of small numbers.
 const DIVISION_STEPS: usize = 20;
 /// The steps of compiling one state of a pattern.
 const STATE_STEPS: usize = 50;
 
-/// The unseen work of one subschema.
+/// The validation cost of a subschema that `meter` cannot observe.
 #[derive(Clone, Default)]
 pub(super) struct Toll {
-    /// The subschemas that it applies to the same value.
+    /// The number of subschemas that are applied to the same value.
     pub(super) subschemas: usize,
     pub(super) pattern: Option<Arc<Matching>>,
     /// The patterns of its `patternProperties`.
@@ -41,7 +41,7 @@ pub(super) struct Toll {
 }
 
 impl Toll {
-    /// Adds the toll to a subschema and to the list of all tolls, unless the work is negligible.
+    /// Adds the cost keyword to a subschema and registers it, unless the cost is negligible.
     pub(super) fn levy(self, mut schema: Map<String, Value>, tolls: &mut Vec<Toll>) -> Value {
         let toll = json!({ TOLL: tolls.len() });
         let is_costly = self.names.len() > FEW || self.pattern.iter().chain(&self.names).any(|pattern| !pattern.is_cheap());
@@ -93,7 +93,7 @@ fn compiling_steps(pattern: &str) -> usize {
 
 impl<'i> Keyword<'i, Metered> for Toll {
     fn validate(&self, value: Counted<&'i Value>) -> Result<(), ValidationError<'i>> {
-        if self.pay(value.0) { Ok(()) } else { Err(ValidationError::custom("the steps are used up")) }
+        if self.pay(value.0) { Ok(()) } else { Err(ValidationError::custom("the validation step limit is exceeded")) }
     }
 
     fn is_valid(&self, value: Counted<&'i Value>) -> bool {
@@ -101,7 +101,7 @@ impl<'i> Keyword<'i, Metered> for Toll {
     }
 }
 
-/// Returns a subschema of the bundle as it was before its tolls, for a message.
+/// Strips the cost keywords from a bundled subschema, for error messages.
 pub(super) fn without_tolls(schema: &Value) -> Value {
     match schema {
         Value::Array(items) => items.iter().filter(|item| !item.get(TOLL).is_some_and(Value::is_u64)).map(without_tolls).collect(),
@@ -117,7 +117,7 @@ pub(super) fn without_tolls(schema: &Value) -> Value {
 pub(super) struct EnumSet(HashSet<Vec<u8>>);
 
 impl EnumSet {
-    /// Returns whether the validator would compare a value with each of many.
+    /// Returns whether the validator would do a linear search through many values.
     pub(super) fn suits(values: &Value) -> bool {
         let Value::Array(values) = values else { return false };
         let all_are = |is_of_type: fn(&Value) -> bool| values.iter().all(|value| value.is_null() || is_of_type(value));

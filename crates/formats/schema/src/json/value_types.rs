@@ -8,7 +8,7 @@ use super::text::Json;
 use crate::hazards::Report;
 use crate::model::SchemaError;
 
-/// The alternatives within alternatives that are followed.
+/// The maximum nesting of alternatives that is followed.
 const DEPTH: usize = 32;
 
 /// A set of types. The numbers with a fraction have a bit of their own.
@@ -50,8 +50,8 @@ impl fmt::Display for TypeSet {
     }
 }
 
-/// The schema of a reader or a writer. In doubt a reader takes all and a writer writes nothing, so
-/// that doubt causes no warning.
+/// A reader's or writer's schema. If its types are unknown, a reader accepts all and a writer
+/// produces none, which avoids false warnings.
 pub(super) struct Party<'a> {
     documents: &'a Documents<'a>,
     is_writer: bool,
@@ -137,7 +137,7 @@ pub(super) fn applied<'a>(documents: &Documents<'a>, schemas: &[&'a Json], repor
         if let Some(Ok(Target::Schema(target))) = reference.map(|reference| documents.resolve(schema, reference)) {
             left.push(target);
         }
-        // Up to draft 7, a `$ref` hides its neighbours.
+        // Up to draft 7, a `$ref` overrides its sibling keywords.
         if reference.is_none() || documents.draft(schema) == Draft::Modern {
             left.extend(items(schema.get("allOf")));
             all.push(schema);

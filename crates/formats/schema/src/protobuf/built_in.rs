@@ -7,17 +7,17 @@ use prost_reflect::DescriptorPool;
 use super::tree::{Budget, File};
 use super::{descriptor, parser};
 
-/// The files in `google/protobuf` that `prost-reflect` brings as they are today.
+/// The `google/protobuf` files that are up to date in `prost-reflect`.
 const WELL_KNOWN: [&str; 8] = ["any", "duration", "empty", "field_mask", "source_context", "struct", "timestamp", "wrappers"];
 
-/// Those of which it has old versions. Each text says where it comes from.
+/// Copies of the files that are outdated in `prost-reflect`. Each states its origin.
 const COPIED: [(&str, &str); 3] = [
     ("api", include_str!("built_in/api.proto")),
     ("descriptor", include_str!("built_in/descriptor.proto")),
     ("type", include_str!("built_in/type.proto")),
 ];
 
-/// Those that only declare features for generated code, so that nothing needs their content.
+/// Files that only declare code generation features. Their content is not needed.
 const LANGUAGE_FEATURES: [&str; 3] = ["cpp_features", "go_features", "java_features"];
 
 /// The other files, without `.proto`, and their declarations. The folder is the package.
@@ -90,7 +90,6 @@ pub fn is_built_in(import: &str) -> bool {
     })
 }
 
-/// Returns the files with their paths.
 pub(super) fn files() -> &'static [(String, File)] {
     static FILES: LazyLock<Vec<(String, File)>> = LazyLock::new(|| {
         let pool = DescriptorPool::global();

@@ -1,8 +1,8 @@
-//! Finds what keeps a reader's schema from reading a writer's records.
+//! Checks whether a reader's Protobuf schema is compatible with a writer's.
 //!
 //! Messages are paired by name and fields by number. Enums, names of fields, options, services and
-//! the order of declarations never matter. Features matter only if a text names an edition. Confluent's
-//! registry refuses such texts, and its verdicts on all others must be kept.
+//! the order of declarations never matter. Features matter only if a text names an edition.
+//! Confluent's registry rejects such texts, and its results on all others must be kept.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -16,13 +16,12 @@ use super::tree::{Field, File, Label, Message, Oneof, Type, scalar_number};
 use crate::limits::DEPTH;
 use crate::model::Incompatibility;
 
-/// The incompatibilities that one comparison reports.
 const REPORTED: usize = 1_000;
 /// An imported message is reported once for each field that leads to it, which can be exponential.
 /// After this many fields and messages, each pair of imported messages is compared only once more.
 const THOROUGH_STEPS: usize = 20_000;
 
-/// A schema and the names that it sees.
+/// A schema and its symbol table.
 pub(super) struct Side<'a> {
     pub(super) file: &'a File,
     pub(super) names: &'a Names<'a>,
@@ -105,13 +104,13 @@ enum Step<'a> {
     Number(i32),
 }
 
-/// Where the comparison stands in both schemas.
+/// The comparison's current position in both schemas.
 #[derive(Clone)]
 struct Place<'a> {
     reader: Scope,
     writer: Scope,
     path: Vec<Step<'a>>,
-    /// The number of messages that the comparison has entered to get here.
+    /// The message nesting depth.
     depth: usize,
 }
 
@@ -133,7 +132,7 @@ type Member<'a> = (&'a Field, Option<&'a Oneof>);
 
 /// What a type is on the wire.
 enum Shape<'a> {
-    /// The types of one family can read each other.
+    /// A family of wire-compatible scalar types.
     Scalar(&'a str),
     Map(&'a Type, &'a Type),
     /// A message, or a name without a definition.
@@ -154,7 +153,7 @@ impl<'a> Side<'a> {
             _ if scalar_number(name).is_some() => Shape::Scalar(name),
             _ => match self.names.find_type(scope, name) {
                 Some(found) if self.names.message(found).is_none() => Shape::Scalar("int64"),
-                // An entry in a map counts as a message, or one that holds itself would never end.
+                // Treat a nested map entry as a message, to avoid infinite recursion.
                 found => match found.and_then(|found| self.names.node(found).map_entry).filter(|_| !in_map) {
                     Some((key, value)) => Shape::Map(key, value),
                     None => Shape::Message(name, found),
@@ -369,7 +368,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Returns the writer's oneofs of which the reader has the name or a field. The others may go.
+/// Returns the writer's oneofs whose name or fields the reader has. Removing others is allowed.
 fn kept_oneofs<'a>(new: &'a Message, new_fields: &BTreeMap<i32, Member<'a>>, old_fields: &BTreeMap<i32, Member<'a>>) -> HashSet<&'a str> {
     let by_field = old_fields.iter().filter(|(number, _)| new_fields.contains_key(number)).filter_map(|(_, member)| member.1);
     new.oneofs.iter().chain(by_field).map(|oneof| oneof.name.as_str()).collect()

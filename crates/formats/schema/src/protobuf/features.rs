@@ -1,4 +1,4 @@
-//! What a file's syntax or edition, its `features` and a field's label mean for records.
+//! Resolves the encoding features from a file's syntax or edition, its options and field labels.
 //!
 //! The text that a registry makes of an edition's descriptor has no edition: it has no syntax, the
 //! label `optional` on every singular field, and the features. Only editions have features, so such
@@ -14,17 +14,16 @@ const OBEYED: [(&str, &[&str]); 4] = [
     ("repeated_field_encoding", &["PACKED", "EXPANDED"]),
     ("message_encoding", &["LENGTH_PREFIXED", "DELIMITED"]),
 ];
-/// The features that change no byte of a record. Neither do those of a language, such as `pb.cpp`.
+/// The features that do not affect encoding. Language features such as `pb.cpp` do not either.
 const IGNORED: [&str; 4] = ["utf8_validation", "json_format", "enforce_naming_style", "default_symbol_visibility"];
 
-/// Whether a record tells a field that is not set from one that is zero or empty.
+/// Field presence: whether an unset field can be distinguished from a zero or empty one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Presence {
     #[default]
     Explicit,
-    /// It does not, unless the field is a singular message.
+    /// Unset equals zero, except for a singular message.
     Implicit,
-    /// Readers refuse a record without the field.
     Required,
 }
 
@@ -32,9 +31,8 @@ pub enum Presence {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Features {
     pub(super) presence: Presence,
-    /// Whether an enum takes numbers that it does not declare.
+    /// Whether enums accept undeclared numbers.
     pub(super) is_open: bool,
-    /// Whether repeated numbers share one key.
     pub(super) is_packed: bool,
     /// Whether a message is encoded as a group. That never holds for a map or its values.
     pub(super) is_delimited: bool,
@@ -103,8 +101,7 @@ pub(super) fn check(file: &File) -> Result<(), SchemaError> {
     Ok(())
 }
 
-/// Returns the features among some options with their values, however they are written. The name of
-/// a language's feature starts with a bracket.
+/// Returns the features in `options` and their values. Language features start with a bracket.
 fn settings(options: &[Setting]) -> Vec<(&str, &str)> {
     fn text(value: &Value) -> &str {
         value.literal().unwrap_or_default()

@@ -1,5 +1,5 @@
-//! Finds what a Protobuf reader reads as another value than was written. A record has only numbers,
-//! so a registry checks neither which name a number has nor whether a value fits its new type.
+//! Finds compatible Protobuf changes that silently alter values. A registry matches fields by
+//! number, and checks neither their names nor whether values fit a new type.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
@@ -27,7 +27,7 @@ pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direc
     Ok(())
 }
 
-/// Reports the numbers that a compiler would refuse.
+/// Reports field and enum numbers that `protoc` would reject.
 pub(crate) fn within(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
     for file in files(schema) {
         file.enums.iter().try_for_each(|enumeration| doubled_constants(enumeration, report))?;
@@ -51,7 +51,7 @@ pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), Schem
     files(schema).try_for_each(|file| collect_tags(&file.messages, file.package.as_deref().unwrap_or_default(), report))
 }
 
-/// Fields go by their full names, or the tag of one `Item.card` would hide that another has lost it.
+/// Uses full field names, so that a tag on one `Item.card` cannot mask its removal from another.
 fn collect_tags(messages: &[Message], outer: &str, report: &mut Report) -> Result<(), SchemaError> {
     for message in messages {
         let owner = report.name(outer, &message.name)?;
@@ -138,7 +138,7 @@ impl Search<'_> {
                     let reason = format!("its number is {} for the writer and {number} for the reader, which gets {gets}", namesake.number);
                     self.report.add("FIELD_NUMBER_CHANGED", &place, reason);
                 }
-                // Under a new name alone, a field keeps its values.
+                // A field that was only renamed keeps its values.
                 (None, Some(source)) if !own_names.contains(source.name.as_str()) && is_renamed(field, source) => {
                     self.fields(scopes, &place, field, source)?;
                 }
@@ -157,8 +157,7 @@ impl Search<'_> {
         self.declared(scopes, &ours.messages, &ours.enums)
     }
 
-    /// Reports the numbers under which only one side has a group. Generated classes take a value of
-    /// the other wire type for an unknown field.
+    /// Reports fields that are a group on only one side. Generated code treats them as unknown.
     fn encodings(&mut self, scopes: Scopes, ours: &Message, theirs: &Message) -> Result<(), SchemaError> {
         let written = encodings(self.writer, scopes[1], theirs);
         self.report.spend(written.len())?;
@@ -234,7 +233,7 @@ impl Search<'_> {
                         format!("its number is {written} for the writer and {read} for the reader"),
                     );
                 }
-                // Older readers are expected to meet newer constants.
+                // Old readers are expected to see new enum constants.
                 None if self.direction == Direction::Backward && !used.contains(&written) => {
                     self.report.add(
                         "ENUM_SYMBOL_REMOVED",
@@ -264,8 +263,8 @@ fn encodings(names: &Names<'_>, scope: Scope, message: &Message) -> BTreeMap<i32
     found
 }
 
-/// Returns the value of a field that is not set, as a text and, if it is one, as a number. For an
-/// enum it is the first constant, unless the field names another.
+/// Returns a field's default as text and, if numeric, as a number. An enum's is its first constant,
+/// unless the field declares another.
 fn default_of<'a>(names: &Names<'a>, scope: Scope, field: &'a Field, report: &mut Report) -> Result<(&'a str, Option<f64>), SchemaError> {
     let (type_name, stated) = (field.kind.name().unwrap_or_default(), field.default.as_deref());
     if let Some((Definition::Enum(enumeration), _)) = names.find_type(scope, type_name).and_then(|found| names.node(found).definition) {

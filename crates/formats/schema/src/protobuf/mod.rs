@@ -72,7 +72,7 @@ pub fn imports(text: &str) -> Result<Vec<String>, SchemaError> {
 }
 
 fn read(text: &str, budget: &mut Budget) -> Result<File, SchemaError> {
-    // Every declaration has a `;` or a `{`, so no text is taken for a descriptor.
+    // Every declaration has a `;` or a `{`, so source text is never valid base64.
     let file = match STANDARD_PAD_INDIFFERENT.decode(text) {
         Ok(bytes) if !text.starts_with("//") => descriptor::read(&bytes, budget),
         _ => parser::parse(text, budget),
@@ -101,8 +101,7 @@ impl ProtobufSchema {
         Names::new(&self.importable().into_iter().map(|(_, file)| file).chain([&self.file]).collect::<Vec<_>>())
     }
 
-    /// Returns the file whose messages the records hold. A schema that consists of one public
-    /// import stands for the imported file.
+    /// Returns the file with the record types: the imported one if the schema is one public import.
     fn record_file(&self) -> &File {
         let File { messages, enums, imports, services, extends, public_imports, .. } = &self.file;
         let is_empty = messages.is_empty() && enums.is_empty() && imports.is_empty() && services.is_empty() && extends.is_empty();

@@ -1,4 +1,4 @@
-//! Finds what a name means in a scope.
+//! The Protobuf symbol table, which resolves names in a scope.
 //!
 //! A registry is more generous than a compiler. Every type of every dependency and of every
 //! built-in file is visible, imported or not, and a name is tried as a whole in each outer scope.
@@ -10,9 +10,9 @@ use super::tree::{Budget, Enum, Extend, Field, File, Message, Type};
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
 
-/// The parts of a full name. Those of the package count too, and get a third of the limit on top.
+/// The maximum number of segments in a full name: the nesting limit plus a third for the package.
 const PARTS: usize = DEPTH + DEPTH / 3;
-/// The bytes of a repeated name that count as one declaration.
+/// How many bytes of a repeated name are charged to the budget as one declaration.
 const BYTES_OF_DECLARATION: usize = 64;
 
 /// Refuses a file whose names cost far more than their text. Each part of a declared name is a
@@ -35,7 +35,7 @@ fn check_scope(parts: usize, messages: &[Message], enums: &[Enum], extends: &[Ex
     Ok(())
 }
 
-/// Returns the parts of the full name.
+/// Checks a name, and returns the number of segments in its full name.
 fn check_name(name: &str, outer_parts: usize, budget: &mut Budget) -> Result<usize, SchemaError> {
     let dots = name.matches('.').count();
     if outer_parts + dots >= PARTS {
@@ -68,7 +68,7 @@ pub(super) struct Node<'a> {
     pub(super) extension: Option<&'a Field>,
     /// The message that the extension extends, as it was written.
     pub(super) extendee: &'a str,
-    /// The features of the type, or those around the extension.
+    /// The features of the type, or those of the extension's enclosing scope.
     pub(super) features: Features,
     parent: Option<Scope>,
 }
@@ -79,7 +79,7 @@ pub(super) struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// Collects the names of the files. Of two definitions of one name the later one counts.
+    /// Collects the names in the files. For duplicates, the last definition wins.
     pub(super) fn new(files: &[&'a File]) -> Names<'a> {
         let mut names = Names { nodes: vec![Node::default()], children: HashMap::new() };
         for file in files {
@@ -134,7 +134,7 @@ impl<'a> Names<'a> {
         self.node(scope).parent.unwrap_or(Scope::ROOT)
     }
 
-    /// Returns what lies at this path below `scope`.
+    /// Looks up a dotted path relative to `scope`.
     pub(super) fn below(&self, scope: Scope, path: &str) -> Option<Scope> {
         path.split('.').try_fold(scope, |parent, name| self.children.get(&(parent, name)).copied())
     }

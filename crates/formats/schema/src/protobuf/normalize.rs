@@ -42,7 +42,7 @@ pub(super) fn normalize(file: &File, names: &Names<'_>) -> Outcome<File> {
     Ok(file)
 }
 
-/// A field of an option, with the scope in which the name of its type has its meaning.
+/// A field of an option, with the scope in which its type name is resolved.
 #[derive(Clone, Copy)]
 struct Declared<'a> {
     field: &'a Field,
@@ -159,7 +159,7 @@ impl<'a> Normalizer<'a> {
             }
             if let Type::Map(_, value) = &mut field.kind {
                 field.label = None;
-                // The registry lets the value of a map pass without a definition.
+                // The registry accepts an undefined map value type.
                 if let Some(found) = value.name().and_then(|name| self.names.find_type(scope, name)) {
                     **value = Type::Named(self.absolute(found)?);
                 }
@@ -192,8 +192,7 @@ impl<'a> Normalizer<'a> {
         options.iter_mut().try_for_each(|option| self.option_value(scope, &mut option.value))
     }
 
-    /// Returns the value of a singular field that is set several times. A later value replaces an
-    /// earlier one, except that messages add up.
+    /// Merges repeated assignments to a singular field: the last wins, but messages are merged.
     fn merge(&mut self, scope: Scope, field: Declared<'a>, mut values: Vec<Value>) -> Value {
         let replaced = values.iter().rposition(|value| !matches!(value, Value::Map(_)));
         if let Some(last) = replaced.filter(|last| last + 1 == values.len()) {
@@ -267,7 +266,7 @@ impl<'a> Normalizer<'a> {
     }
 }
 
-/// Returns the values that some messages have for each key.
+/// Groups the values of these messages by key.
 pub(super) fn by_key(messages: Vec<Value>) -> IndexMap<String, Vec<Value>> {
     let mut by_key: IndexMap<String, Vec<Value>> = IndexMap::new();
     for message in messages {

@@ -11,8 +11,7 @@ pub(super) fn integer(text: &str) -> Option<i128> {
     i128::from_str_radix(digits, radix).ok()?.checked_mul(sign)
 }
 
-/// Returns a number as the normal form has it: decimal, without an exponent, and rounded to three
-/// places. There is none for `inf` and `nan`.
+/// Normalizes a number to plain decimal, rounded to three places. `None` for `inf` and `nan`.
 pub(super) fn normal(text: &str) -> Option<String> {
     if let Some(integer) = integer(text.strip_suffix(['l', 'L']).unwrap_or(text)) {
         return Some(integer.to_string());
@@ -23,7 +22,7 @@ pub(super) fn normal(text: &str) -> Option<String> {
     let digits = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text);
     let double = digits.parse::<f64>().ok().filter(|double| double.is_finite())?;
     let single = digits.parse::<f32>().ok()?;
-    // Java takes a number for a float if a float prints the same, and its error then shows.
+    // Java parses a number as a float if that prints the same, which exposes its rounding error.
     let is_single =
         single.is_finite() && (text.ends_with(['f', 'F']) || !text.ends_with(['d', 'D']) && single.to_string() == double.to_string());
     let value = if is_single { f64::from(single) } else { double };

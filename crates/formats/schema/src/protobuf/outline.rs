@@ -1,4 +1,4 @@
-//! What callers ask about the messages of a schema, beyond what all formats answer.
+//! Protobuf-specific queries about the messages of a schema.
 
 use super::ProtobufSchema;
 use super::codec::{Types, reachable_types};
@@ -25,15 +25,14 @@ pub fn has_message(schema: &dyn Schema, path: &[i32]) -> bool {
     message_name(schema, path).is_some()
 }
 
-/// Returns the full names of the messages and enums that lie in no message.
+/// Returns the full names of the top-level messages and enums.
 pub fn top_level_names(schema: &dyn Schema) -> Vec<String> {
     let Some(file) = schema.downcast().map(ProtobufSchema::record_file) else { return Vec::new() };
     let names = file.messages.iter().map(|message| &message.name).chain(file.enums.iter().map(|enumeration| &enumeration.name));
     names.map(|name| file.qualify(name)).collect()
 }
 
-/// Resolves the message at these indexes, and the types that its records can hold. That message
-/// comes first. Extensions are left out.
+/// Resolves the message at `path` (at index 0) and the types it uses, without extensions.
 pub fn types_at(schema: &dyn Schema, path: &[i32]) -> Result<Types, SchemaError> {
     let invalid = |reason: &str| SchemaError::Invalid(reason.to_owned());
     let schema: &ProtobufSchema = schema.downcast().ok_or_else(|| invalid("it is not a Protobuf schema"))?;

@@ -89,7 +89,7 @@ impl<'a> Parser<'a> {
     /// Returns the visibility of a declaration that starts with `word`, and the word after that.
     fn visibility(&mut self, word: &'a str) -> Parsed<(Option<Visibility>, &'a str)> {
         let visibility = Visibility::ALL.into_iter().find(|visibility| self.syntax == Syntax::Edition2024 && visibility.name() == word);
-        // Before anything else, the word is the type of a field.
+        // Unless `message` or `enum` follows, the word is a field's type name.
         if visibility.is_some() && matches!(self.input.clone().word(), Ok("message" | "enum")) {
             return Ok((visibility, self.input.word()?));
         }

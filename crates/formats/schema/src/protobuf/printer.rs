@@ -8,11 +8,10 @@ use super::tree::{
 use crate::limits::TEXT_BYTES;
 use crate::model::SchemaError;
 
-/// What the text shows.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Show {
     Everything,
-    /// No extensions, no ranges for them, and of the custom options only Confluent's.
+    /// Omit extensions, extension ranges, and custom options other than Confluent's.
     NoExtensions,
 }
 
@@ -227,7 +226,7 @@ impl Printer {
         self.put(&[";\n"]);
     }
 
-    /// Prints a list in brackets, which a single item shares its line with.
+    /// Prints a bracketed list, on one line if it has a single item.
     fn bracketed<T>(&mut self, items: &[T], print: fn(&mut Printer, &T)) {
         if let [only] = items {
             self.put(&["["]);

@@ -48,14 +48,14 @@ impl<'a> Scanner<'a> {
             if let Some(comment) = self.rest.strip_prefix("//") {
                 self.rest = comment.split_once('\n').map_or("", |parts| parts.1);
             } else if let Some(comment) = self.rest.strip_prefix("/*") {
-                self.rest = comment.split_once("*/").ok_or_else(|| self.error("the comment has no end"))?.1;
+                self.rest = comment.split_once("*/").ok_or_else(|| self.error("the comment is not terminated"))?.1;
             } else {
                 return Ok(self.rest.chars().next());
             }
         }
     }
 
-    /// Takes this ASCII character if it comes next.
+    /// Consumes this ASCII character if it comes next.
     pub(super) fn take(&mut self, symbol: char) -> Result<bool, SchemaError> {
         let found = self.peek()? == Some(symbol);
         if found {
@@ -127,7 +127,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn next_in_string(&mut self) -> Result<char, SchemaError> {
-        let next = self.rest.chars().next().ok_or_else(|| self.error("the string has no end"))?;
+        let next = self.rest.chars().next().ok_or_else(|| self.error("the string is not terminated"))?;
         self.rest = &self.rest[next.len_utf8()..];
         Ok(next)
     }
@@ -149,7 +149,7 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// What follows a backslash, and the character for which the two stand.
+/// Escape letters and the characters that they represent.
 pub(super) const ESCAPES: [(char, char); 10] = [
     ('a', '\x07'),
     ('b', '\x08'),

@@ -1,5 +1,5 @@
-//! Finds and edits the tags of a Protobuf schema, which stand in Confluent's options. A path has the
-//! names of the messages, without the package, and then a field's, which may follow its oneof's.
+//! Finds and edits Protobuf schema tags, which are stored in Confluent's options. A tag path is the
+//! message names without the package, then an optional oneof name, then the field name.
 
 use std::collections::HashSet;
 use std::mem::take;
@@ -33,7 +33,7 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaE
     find_in(&concrete::<ProtobufSchema>(schema)?.file.messages, &mut Vec::new(), found)
 }
 
-/// `outer` has the names of the messages around these.
+/// `outer` holds the names of the enclosing messages.
 fn find_in<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut Found) -> Result<(), SchemaError> {
     for message in messages {
         outer.push(&message.name);
@@ -66,7 +66,7 @@ pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, Sc
 
 /// The edits below one message or file, by the next name of their paths.
 struct Pending<'a> {
-    /// Those whose path ends with the name of a message, and those that end with a field's.
+    /// The edits whose path ends at a message. `fields` has those that end at a field.
     records: IndexMap<&'a str, &'a Edit<'a>>,
     fields: IndexMap<&'a str, &'a Edit<'a>>,
     below: IndexMap<&'a str, Vec<Rest<'a>>>,
@@ -111,7 +111,7 @@ impl<'a> Pending<'a> {
         Ok(())
     }
 
-    /// Refuses an edit that nothing has taken.
+    /// Fails if any edit's path matched nothing.
     fn finish(self) -> Result<(), SchemaError> {
         let below = self.below.into_values().flatten().map(|(edit, _)| edit);
         let left = self.records.into_values().chain(self.fields.into_values()).chain(below).next();
@@ -119,7 +119,7 @@ impl<'a> Pending<'a> {
     }
 }
 
-/// A member of a oneof has two paths. Their edits keep the order that they have in their list.
+/// Applies a field's edits in request order. A oneof member is reachable by two paths.
 fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut Pending<'_>; N]) {
     let mut edits = scopes.map(|scope| scope.fields.swap_remove(field.name.as_str()));
     edits.shared_sort_by_key(|edit| edit.map(std::ptr::from_ref));
@@ -150,8 +150,8 @@ fn edit_options(options: &mut Vec<Setting>, edit: &Edit<'_>) {
     }
 }
 
-/// Makes one aggregate of the options of one name. Where a member repeats, only its type would tell
-/// how, so the options then stay as they are, unless `repeats_are_lists`.
+/// Merges options of the same name into one aggregate. If a member repeats, merging would need its
+/// type, so the options are left unchanged unless `repeats_are_lists`.
 fn join(mut same: Vec<Setting>, repeats_are_lists: bool) -> Vec<Setting> {
     let values: Vec<Value> = same.iter().map(|option| option.value.clone().into_aggregate()).collect();
     let mut seen = HashSet::new();

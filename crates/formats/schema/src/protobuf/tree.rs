@@ -9,9 +9,8 @@ use crate::model::SchemaError;
 
 /// The highest number of a field, for which a range says `max`.
 pub(super) const MAX_NUMBER: i32 = (1 << 29) - 1;
-/// The bytes of one name.
 pub(super) const NAME_BYTES: usize = 1024;
-/// The declarations and option values of a schema together with its dependencies.
+/// The maximum number of declarations and option values in a schema and its dependencies.
 const ELEMENTS: usize = 500_000;
 
 /// Counts the elements of trees while they grow, because a few bytes of input make a large node.
@@ -50,7 +49,6 @@ impl File {
         self.syntax == Some(Syntax::Proto3)
     }
 
-    /// Returns whether the text names an edition instead of a syntax.
     pub(super) fn has_edition(&self) -> bool {
         self.syntax.is_some_and(|syntax| Syntax::EDITIONS.contains(&syntax))
     }
@@ -147,7 +145,7 @@ pub(super) struct Field {
     pub(super) default: Option<String>,
     pub(super) json_name: Option<String>,
     pub(super) options: Vec<Setting>,
-    /// Whether it is the field of a group. A text has no way to say so but as a [`Group`].
+    /// Whether this is a group's field. In source text, only a [`Group`] can express that.
     pub(super) is_group: bool,
 }
 
@@ -274,7 +272,7 @@ impl Group {
 #[derive(Clone)]
 pub(super) enum Span {
     Number(i32),
-    /// Both ends belong to the range.
+    /// An inclusive range.
     Range(i32, i32),
     Name(String),
 }
@@ -343,7 +341,6 @@ pub(super) struct Payload {
     pub(super) name: String,
 }
 
-/// An option.
 #[derive(Clone, Debug)]
 pub(super) struct Setting {
     pub(super) name: String,

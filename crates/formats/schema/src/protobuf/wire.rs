@@ -1,5 +1,4 @@
-//! Reads and writes the fields of an encoded message without a schema. Descriptors and all records
-//! pass through here.
+//! The schemaless Protobuf wire format, used for descriptors and all records.
 
 use prost::bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
@@ -10,7 +9,7 @@ pub enum Raw<'a> {
     Varint(u64),
     Four(u32),
     Eight(u64),
-    /// The bytes that follow a length.
+    /// A length-delimited value.
     Sized(&'a [u8]),
     /// The fields between the start and the end of a group.
     Group(&'a [u8]),
@@ -25,12 +24,12 @@ pub enum Malformed {
     Key,
     #[error("a varint is too long or cut off")]
     Varint,
-    #[error("a group ends that has not started")]
+    #[error("a group has an end tag without a start tag")]
     Group,
 }
 
 impl<'a> Raw<'a> {
-    /// Returns an `int32` or the number of an enum's constant, whose sign fills all 64 bits.
+    /// Encodes an `int32` or enum number, sign-extended to 64 bits.
     #[inline]
     pub fn int32(number: i32) -> Raw<'a> {
         Raw::Varint(i64::from(number) as u64)
@@ -110,8 +109,7 @@ impl<'a> Raw<'a> {
     }
 }
 
-/// Takes the rest of a group, and returns its fields. Inner groups are only counted, so their depth
-/// costs no stack.
+/// Consumes the rest of a group and returns its fields. Nested groups need no recursion.
 fn read_group<'a>(number: u32, bytes: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
     let (all, mut inner_groups) = (*bytes, 0_usize);
     while !bytes.is_empty() {

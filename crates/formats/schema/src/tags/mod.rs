@@ -1,5 +1,5 @@
-//! Tags such as `PII`, which a schema's text gives to records and fields, and by which rules select
-//! them. This is what the formats share; each has a file `tags` that knows its paths and its text.
+//! Schema tags such as `PII`, by which rules select records and fields. This is the shared code;
+//! each format has its own `tags` module.
 
 #[cfg(test)]
 mod tests;
@@ -17,7 +17,7 @@ use crate::model::{Schema, SchemaError};
 /// The property that holds the tags in Avro and in JSON Schema.
 pub(crate) const PROPERTY: &str = "confluent:tags";
 
-/// The characters of a path that an error repeats.
+/// The maximum number of path characters quoted in an error.
 const QUOTED_CHARS: usize = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -60,7 +60,7 @@ impl Tagged {
     }
 }
 
-/// The result of a search. Paths repeat the names above them, so it could outgrow the schema.
+/// Collects tagged entities under a size limit, because full paths can outgrow the schema.
 #[derive(Default)]
 pub(crate) struct Found {
     list: Vec<Tagged>,
@@ -87,7 +87,7 @@ impl Found {
     }
 }
 
-/// All that a request changes at one path.
+/// The tags to add and remove at one path.
 pub(crate) struct Edit<'a> {
     pub(crate) entity: Entity,
     /// The path without the dot with which it may start.
@@ -155,7 +155,7 @@ pub(crate) fn replace(root: &mut Json<'_>, mut changed: HashMap<usize, IndexSet<
     });
 }
 
-/// Returns a schema as the type of its format.
+/// Downcasts a schema to its format's type.
 pub(crate) fn concrete<T: Schema>(schema: &dyn Schema) -> Result<&T, SchemaError> {
     schema.downcast().ok_or_else(|| SchemaError::Invalid(format!("this {} schema has no tags", schema.schema_type())))
 }

@@ -119,7 +119,7 @@ fn a_json_path_counts_members_by_kind_and_content() {
         "definitions": {"a.b": object("d")},
     });
     let plain = parse(Json, &schema.to_string());
-    // The last column has the path that a search gives, where that is another.
+    // The last column is the path that `find_tags` returns, if it differs.
     for (entry, pointer, listed) in [
         ("record object", "", ""),
         ("field object.one", "/properties/one", ""),

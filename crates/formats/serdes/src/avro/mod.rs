@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 
 use crate::error::{Result, SerdesError, invalid_record, invalid_schema};
 
-/// The schema of a program's own type.
+/// The Avro schema of the application's Rust type.
 pub(crate) struct OwnSchema {
     pub(crate) types: Arc<Types>,
     schema: apache_avro::Schema,
@@ -25,9 +25,8 @@ pub(crate) struct OwnSchema {
 
 impl OwnSchema {
     pub(crate) fn new(schema: &dyn Schema) -> Result<OwnSchema> {
-        // The library has one limit for the process, which counts the value at the top. Its first
-        // use fixes it, and the parser already uses it for defaults. It stays if the program has
-        // set it.
+        // `apache_avro` has one process-wide depth limit, which includes the top-level value. It is
+        // fixed on first use, which can be parsing a default. An application's own setting is kept.
         static RAISE_LIMIT: Once = Once::new();
         RAISE_LIMIT.call_once(|| _ = apache_avro::util::max_decode_recursion_depth(limits::DEPTH + 1));
         let text = schema.formatted("resolved").map_err(invalid_schema)?;
@@ -45,7 +44,7 @@ impl OwnSchema {
     }
 }
 
-/// Rewrites a record for the fuzzer. Both schemas refer to no other.
+/// Resolves a record, for fuzzing. Neither schema may have references.
 pub fn resolve_avro(writer: &str, reader: &str, data: &[u8]) -> Result<Vec<u8>> {
     let parse = |text| types(&*ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::Stored).map_err(invalid_schema)?);
     let mut out = Vec::new();

@@ -1,7 +1,6 @@
-//! Shows records as those of a schema file.
+//! Decodes records with a local schema file as the reader schema.
 //!
-//! Invariant: a position in a record gets its meaning from the schema that wrote the record. If that
-//! schema cannot be had, the file takes its place, and the user is told.
+//! Invariant: records are parsed with their writer's schema, or else with the file and a warning.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Once};
@@ -23,7 +22,7 @@ use crate::writers::Writers;
 
 pub(super) struct FileReader {
     reader: Reader,
-    /// Whether the user has chosen the Protobuf message, so that the records' paths do not count.
+    /// Whether the user chose a Protobuf message, which overrides the records' message indexes.
     has_chosen_message: bool,
     normalized: Option<String>,
     avro: Option<Arc<Types>>,
@@ -32,12 +31,12 @@ pub(super) struct FileReader {
     unchecked_notice: Once,
 }
 
-/// How the records of one id become those of the file.
+/// How records of one writer schema are converted to the file's schema.
 enum Writer {
-    /// The schema is the file's, or its records name their fields themselves.
+    /// No conversion: the schemas are equal, or the records are self-describing.
     Alike,
     Avro(Resolver),
-    /// Its messages, and for their paths those of the same messages in the file.
+    /// The writer's messages, and a map from their indexes to those in the file.
     Protobuf(Messages, HashMap<Vec<i32>, Vec<i32>>),
     Unusable(SerdesError),
 }
@@ -65,7 +64,7 @@ impl FileReader {
     ) -> Result<Decoded> {
         let bare = |out: &mut Vec<u8>| self.reader.read(None, &[], bytes, out);
         let Some(framed) = framed else { return bare(out) };
-        // A bare Avro record can begin with a zero or a one too, and may fit in both ways.
+        // An unframed Avro record can also start with 0 or 1, so both readings may be valid.
         if !framed.is_likely() {
             return bare(out).or_else(|error| self.framed(topic, &framed, notices, out).map_err(|_| error));
         }
@@ -79,10 +78,10 @@ impl FileReader {
         self.registry.is_some() && self.writers.get(topic, id).is_none()
     }
 
-    /// Takes the registry's schema for an id, and its size.
+    /// Caches the result of fetching a schema id: the schema and its size.
     pub(super) fn learn(&mut self, topic: &str, id: SchemaId, fetched: Result<(Arc<dyn Schema>, usize)>, notices: &Notices) {
         match fetched {
-            // Asking again would hold up a reader that can do without the registry.
+            // Retrying would stall a reader that can work without the registry.
             Err(error) if !error.is_not_found() && !matches!(error, SerdesError::Schema(_)) => {
                 notices.warn(&format!("records are read as if the schema file had written them: {error}"));
                 self.registry = None;
@@ -132,7 +131,7 @@ impl FileReader {
         }
     }
 
-    /// Reads a record as if the file had written it.
+    /// Reads a record with the file as its writer schema.
     fn as_own(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
         if self.has_chosen_message {
             return self.reader.messages.read(framed, notices, |_, data| self.reader.read(Some(framed.id), &[], data, out));
@@ -165,8 +164,7 @@ fn resolved(resolver: &Resolver, data: &[u8]) -> Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Finds each written message in the file by its full name, or else by a simple name that only one
-/// message there has.
+/// Maps the writer's messages to the file's by full name, or else by unique simple name.
 fn places(written: &Messages, own: &Messages) -> HashMap<Vec<i32>, Vec<i32>> {
     let (mut by_full_name, mut by_simple_name) = (HashMap::new(), HashMap::new());
     for (path, name) in &own.names {

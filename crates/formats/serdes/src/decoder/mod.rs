@@ -19,19 +19,18 @@ use crate::registry::Registry;
 use crate::wire::{Framed, Part, SchemaId};
 use crate::writers::{self, Writers};
 
-/// What [`Decoder::decode`] has done. Only `Json` has appended something.
+/// The result of [`Decoder::decode`]. Only `Json` appends output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decoded {
-    /// The id is `None` for a bare record that a local schema has read. The JSON lacks the
-    /// `unknown_fields`, which the record has and the schema does not.
+    /// `id` is `None` for an unframed record. `unknown_fields` counts the skipped fields.
     Json { id: Option<SchemaId>, unknown_fields: usize },
-    /// The bytes do not name a schema.
+    /// The record has no schema id.
     NoSchema,
     /// Await [`Decoder::fetch`] for the id that is [`Decoder::missing`], and decode again.
     Miss,
 }
 
-/// Returns the line for a viewer that has met `unknown_fields`, and cannot count them at its end.
+/// Returns the warning about unknown fields, for viewers that cannot print a final count.
 pub fn unknown_fields_notice(part: Part) -> String {
     format!("a {} has fields that its schema lacks; such fields are not shown, so check that it is the writer's schema", part.name())
 }
@@ -55,7 +54,7 @@ impl Decoder {
         Decoder { part, options, notices: Notices::default(), source: Source::Registry(registry, Box::default()) }
     }
 
-    /// Shows all records as those of one schema, whether they have an id or not.
+    /// Decodes all records with one local schema, whether or not they have a schema id.
     pub fn local(schema: &dyn Schema, part: Part, options: CodecOptions) -> Result<Decoder> {
         Ok(Decoder { part, source: Source::Local(Box::new(FileReader::new(schema, &options)?)), options, notices: Notices::default() })
     }
@@ -67,12 +66,11 @@ impl Decoder {
         }
     }
 
-    /// Lets several decoders of the same records say each thing only once.
+    /// Shares warnings between decoders, so that each is reported only once.
     pub fn share_notices(&mut self, notices: &Notices) {
         self.notices = notices.clone();
     }
 
-    /// Returns what the user should know about the records that were decoded.
     pub fn notices(&self) -> &Notices {
         &self.notices
     }
@@ -94,13 +92,13 @@ impl Decoder {
         if self.takes_for_long(bytes) && !is_in_header() { None } else { Framed::read(self.part, headers, bytes) }
     }
 
-    /// Returns whether it leaves bytes alone that seem to name a schema. Each long from 2^24 to
-    /// 2^56 begins like a record with a schema, so only a registry that the user has named decides.
+    /// Returns whether bytes that look framed are treated as a long instead. Every long from 2^24
+    /// to 2^56 looks framed, so only an explicitly configured registry is consulted for them.
     pub fn takes_for_long(&self, bytes: &[u8]) -> bool {
         bytes.len() == size_of::<i64>() && self.needed_registry().is_some_and(Registry::is_discovered)
     }
 
-    /// Returns the registry without which it can decode nothing.
+    /// Returns the registry, if this decoder cannot work without one.
     pub fn needed_registry(&self) -> Option<&Registry> {
         if let Source::Registry(registry, _) = &self.source { Some(registry) } else { None }
     }

@@ -58,8 +58,8 @@ impl Messages {
         Messages { names, pathless_notice: Once::new() }
     }
 
-    /// Calls `read` with the path and the data of a record. If the record may lack its path, and the
-    /// likelier reading fails, it tries the other one.
+    /// Calls `read` with a record's message indexes and data. If it is unclear whether the record
+    /// has indexes, tries the likelier interpretation first and then the other.
     pub(super) fn read(
         &self,
         framed: &Framed<'_>,

@@ -1,4 +1,4 @@
-//! Decoders with a schema file, whose registry's answers the tests give themselves.
+//! Tests of decoding with a schema file, with stubbed registry responses.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ fn local(file: &str) -> Decoder {
     Decoder::local(&*schema(file), Part::Value, CodecOptions { plain_json: true, ..CodecOptions::default() }).unwrap()
 }
 
-/// Returns a decoder that has got this answer for the id 7. It sends no request.
+/// Returns a decoder that has cached this response for schema id 7.
 fn checked(file: &str, answer: Result<&str>) -> Decoder {
     let mut decoder = local(file);
     decoder.check_ids(&RegistryClient::new("http://registry.invalid").unwrap().0);
@@ -50,7 +50,7 @@ fn told(decoder: &Decoder) -> Vec<String> {
 #[test]
 fn a_bare_record_that_also_fits_after_five_bytes_is_read_whole() {
     let decoder = local(r#"{"type":"record","name":"R","fields":[{"name":"a","type":"long"},{"name":"s","type":"string"}]}"#);
-    // The letter d is also the length 50, and so many letters follow it.
+    // The letter d also encodes the length 50, and 50 letters follow it.
     let note = format!("the d{}", "x".repeat(50));
     for prefix in [&b""[..], ID] {
         let mut out = Vec::new();

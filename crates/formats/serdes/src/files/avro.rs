@@ -8,7 +8,7 @@ use ottla_schema::avro::types::simple;
 
 use super::folders::{Folders, Reach};
 
-/// The files of the folders, which are read when a name is first missing.
+/// An index of the `.avsc` files in the search folders, built when a name is first unresolved.
 #[derive(Default)]
 pub(super) struct AvroFiles {
     files: Vec<AvroFile>,
@@ -26,8 +26,7 @@ struct AvroFile {
 }
 
 impl AvroFiles {
-    /// Returns the name of the import that provides `wanted`, and its file. `opened` has the file of
-    /// each import so far.
+    /// Returns the import name and file that define `wanted`. `opened` has the imports so far.
     pub(super) fn find(
         &mut self,
         folders: &Folders,

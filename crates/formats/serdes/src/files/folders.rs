@@ -12,9 +12,8 @@ use ottla_wire::internal::SharedSort;
 
 use crate::error::{Result, SerdesError};
 
-/// The files and folders that one search of subfolders lists.
+/// The maximum number of directory entries that one recursive search lists.
 const SEARCHED_ENTRIES: usize = if cfg!(test) { 200 } else { 100_000 };
-/// The bytes that one search reads.
 const SEARCHED_BYTES: u64 = 256 << 20;
 
 /// Returns the text of a file, in whatever encoding it was saved.
@@ -34,12 +33,12 @@ pub(super) fn extension(path: &Path) -> String {
     path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase()
 }
 
-/// Returns the real path of a folder that a user has named.
+/// Canonicalizes a user-supplied folder path.
 pub(super) fn real_folder(folder: &Path) -> Result<PathBuf> {
     fs::canonicalize(folder).map_err(|error| SerdesError::Config(format!("cannot read {}: {error}", folder.display())))
 }
 
-/// Returns the real path of the folder in which a file is named.
+/// Returns the canonical path of a file's parent folder.
 pub(super) fn folder_of(path: &Path) -> Result<PathBuf> {
     real_folder(path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")))
 }
@@ -50,7 +49,7 @@ pub(super) enum Reach {
     Subfolders,
 }
 
-/// All paths here are real ones.
+/// The import search path. All paths are canonical.
 pub(super) struct Folders {
     /// As with protoc, the include folders come first, and then the file's own.
     pub(super) roots: Vec<PathBuf>,
@@ -86,7 +85,7 @@ impl Folders {
         Ok(())
     }
 
-    /// Lists the nearest files first. It enters no link, no hidden folder and no `node_modules`.
+    /// Lists files, nearest first. Skips linked folders, hidden folders and `node_modules`.
     fn list(&self, wanted: &str, reach: Reach) -> Result<Vec<(PathBuf, Reach)>, String> {
         let mut waiting: VecDeque<(PathBuf, Reach)> = self.roots.iter().map(|root| (root.clone(), Reach::Folders)).collect();
         let (mut files, mut entered, mut listed) = (Vec::new(), HashSet::new(), 0);

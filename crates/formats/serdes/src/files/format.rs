@@ -1,4 +1,4 @@
-//! Tells from a file's name and text which format its schema has, or that it holds none.
+//! Detects a schema file's format from its name and content.
 
 use std::path::Path;
 
@@ -10,21 +10,21 @@ use super::folders::extension;
 const JSON_TYPES: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
 /// The types that Avro has and JSON Schema lacks.
 const AVRO_TYPES: [&str; 10] = ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
-/// The keywords of JSON Schema that a record may well have as fields.
+/// JSON Schema keywords that are also common field names in data.
 const COMMON_WORDS: [&str; 8] = ["const", "contains", "enum", "format", "items", "not", "pattern", "required"];
 const ANNOTATIONS: [&str; 9] =
     ["$comment", "$schema", "default", "deprecated", "description", "examples", "readOnly", "title", "writeOnly"];
-/// The member with which each description of an API states its version.
+/// The version property that identifies each API description format.
 const API_FORMATS: [(&str, &str); 3] = [("swagger", "Swagger"), ("openapi", "OpenAPI"), ("asyncapi", "AsyncAPI")];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
-    /// The extension says so, and the text does not disagree.
+    /// The file extension gives the format, and the content does not contradict it.
     Evident(SchemaType),
     Guessed(SchemaType),
-    /// The text is JSON, but nothing in it constrains a record, and not all of it is a schema's.
+    /// JSON that has no constraints and has members that are not schema keywords.
     Unknown,
-    /// The text describes an API in the format of this name, and only has schemas in it.
+    /// An API description in the named format. It contains schemas, but is not one.
     Api(&'static str),
 }
 
@@ -34,7 +34,7 @@ pub(super) fn first_value(text: &str) -> Option<Value> {
     read(text).or_else(|| read(&avro::without_comments(text)?))
 }
 
-/// Returns whether the value is a request or an answer of the REST API, which has a schema as text.
+/// Returns whether the value is a REST API request or response that wraps a schema string.
 pub(super) fn is_wrapper(json: &Value) -> bool {
     json["schema"].is_string() && !is_avro(json) && !is_json_schema(json)
 }
@@ -55,7 +55,7 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
     let is_named_json = extension(path) == "json";
     let as_json = if is_named_json { Format::Evident(SchemaType::Json) } else { Format::Guessed(SchemaType::Json) };
     let Some(json) = json else {
-        // The parser says what is wrong with the text.
+        // Let the parser report the syntax error.
         return if is_named_json || text.trim_start().starts_with(['{', '[', '"']) {
             as_json
         } else {
@@ -70,19 +70,19 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
     } else if is_avro(json) || json.is_array() || json.is_string() {
         Format::Guessed(SchemaType::Avro)
     } else if json.is_boolean() || matches!(json["type"].as_str(), Some("null" | "boolean" | "string")) {
-        // Both formats have these types, and their records differ.
+        // Both formats have these types, with different encodings, so this is a guess.
         Format::Guessed(SchemaType::Json)
     } else if constrains(json) {
         as_json
     } else if json.as_object().is_some_and(|members| members.iter().all(|member| is_annotation(member.0) || is_keyword(member))) {
-        // This schema takes every record.
+        // This schema accepts every record.
         Format::Guessed(SchemaType::Json)
     } else {
         Format::Unknown
     }
 }
 
-/// A record can have `$schema` too, to name its own schema for an editor.
+/// Returns whether `$schema` names a JSON Schema draft. Data files can have `$schema` too.
 fn names_a_draft(json: &Value) -> bool {
     json["$schema"].as_str().is_some_and(|url| url.contains("json-schema.org/"))
 }

@@ -20,12 +20,12 @@ pub(super) struct JsonFiles {
     ids: HashMap<PathBuf, String>,
     /// The files with each `$id`, or why they cannot be searched. It is made when it is first needed.
     by_id: Option<Result<HashMap<String, Vec<PathBuf>>, String>>,
-    /// The URL for which each file without an `$id` was taken.
+    /// The URL that each file without an `$id` was matched to.
     taken_for: HashMap<PathBuf, String>,
 }
 
 impl JsonFiles {
-    /// `uri` is that of the link after resolving it against the URI of the referrer.
+    /// Finds the target file. `uri` is the link resolved against the referrer's URI.
     pub(super) fn find(&mut self, folders: &Folders, link: &Link, uri: &str, referrer: &Path) -> Result<Option<PathBuf>, String> {
         // People write `file://a.json` for the file beside the referrer.
         let relative = link.written.strip_prefix("file://").or(Some(link.written.as_str()).filter(|written| !is_absolute(written)));
@@ -39,7 +39,7 @@ impl JsonFiles {
         if let Some(path) = similar.iter().find(|path| is_named(self.id(path), uri)) {
             return Ok(Some(path.clone()));
         }
-        // A file does not mean itself by a URL just because that ends in its name.
+        // A URL that merely ends in the referrer's file name is not a self-reference.
         let unnamed = similar.iter().find(|path| path.as_path() != referrer && !is_absolute(self.id(path))).cloned();
         match self.by_id.get_or_insert_with(|| index(folders)) {
             Ok(by_id) => match by_id.get(uri).or_else(|| by_id.get(&format!("{uri}.json"))).map_or(&[][..], Vec::as_slice) {
@@ -66,7 +66,7 @@ impl JsonFiles {
         }
     }
 
-    /// Returns the subjects that suit a file, the best one first.
+    /// Returns candidate subject names for a file, best first.
     pub(super) fn subjects(&mut self, folders: &Folders, path: &Path, uri: &str) -> Vec<String> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         let id = self.id(path);
@@ -108,7 +108,7 @@ fn is_same_page(one: &str, other: &str) -> bool {
 }
 
 fn id_of(text: &str) -> String {
-    // Draft 4 calls it `id`, as many records call a field.
+    // Draft 4 uses `id`, which is also a common field name.
     let may_have_id = text.contains("\"$id\"") || (text.contains("\"id\"") && text.contains("json-schema.org/"));
     may_have_id.then(|| Links::of(text).ok()).flatten().map(|links| links.id).unwrap_or_default()
 }

@@ -22,9 +22,9 @@ pub(super) struct Loader {
     folders: Folders,
     /// The names that the registry provides.
     provided: HashSet<String>,
-    /// Each comes after those that it needs.
+    /// The imports, in dependency order.
     pub(super) imports: Vec<Import>,
-    /// One for each import.
+    /// Parallel to `imports`.
     pub(super) documents: Vec<Document>,
     /// The position of each import, by its name and its file.
     positions: HashMap<(String, PathBuf), usize>,
@@ -41,9 +41,8 @@ pub(super) struct Loader {
 struct Open {
     import: Import,
     document: Document,
-    /// The link that has led here.
     reached_by: Link,
-    /// The absolute URI under which it was found, or an empty text.
+    /// The absolute URI under which the file was found, or an empty string.
     uri: String,
     left: std::vec::IntoIter<Link>,
     /// The links that lead back to the file itself.
@@ -86,7 +85,7 @@ impl Loader {
         }
     }
 
-    /// Loads all imports of a file, and returns the file itself in the form of one.
+    /// Loads a file's imports, and returns the file itself as an `Import`.
     pub(super) fn load(&mut self, path: PathBuf, text: Arc<str>) -> Result<Import> {
         let mut current = self.open(path, Import::named("", text, Vec::new()))?;
         let mut above: Vec<Open> = Vec::new();
@@ -186,7 +185,7 @@ impl Loader {
         Ok(subject)
     }
 
-    /// Gives a JSON Schema the text and the references with which a registry reads it as it is meant.
+    /// Adjusts a JSON Schema's text and references so that a registry resolves them correctly.
     fn close(&mut self, open: &mut Open) -> Result<()> {
         if self.schema_type != SchemaType::Json {
             return Ok(());

@@ -41,15 +41,15 @@ pub fn load_schema(path: &Path, schema_type: Option<SchemaType>, includes: &[Pat
     file.load(includes, registered)
 }
 
-/// What a file holds: a schema, or a request or an answer of the REST API with a schema in it.
+/// The content of a schema file: a schema, or a saved REST API request or response.
 #[derive(Debug)]
 pub struct SchemaFile {
     path: PathBuf,
     schema_type: SchemaType,
     text: Arc<str>,
-    /// Whether nothing but the look of the text has decided its format.
+    /// Whether the format was guessed from the content alone.
     pub is_guessed: bool,
-    /// The references, `metadata` and `ruleSet` of a request or an answer.
+    /// The references of a saved request or response. `others` has its `metadata` and `ruleSet`.
     pub references: Vec<Reference>,
     pub others: serde_json::Map<String, Value>,
 }
@@ -94,7 +94,7 @@ impl SchemaFile {
         let named = if has_type { Some(schema.schema_type) } else { stated.or_else(|| format::of_extension(path)) };
         Ok(SchemaFile {
             path: path.to_owned(),
-            // A registry takes a request without `schemaType` for Avro.
+            // A registry treats a request without `schemaType` as Avro.
             schema_type: named.unwrap_or(SchemaType::Avro),
             text: schema.text,
             is_guessed: named.is_none(),
@@ -112,7 +112,7 @@ impl SchemaFile {
         self.refuse_rules("which would be left out; send the file to the REST API, or remove its ruleSet")
     }
 
-    /// Rules are no part of a [`LocalSchema`], so nothing would obey them.
+    /// Rejects a rule set, because a [`LocalSchema`] has none and the rules would be ignored.
     fn refuse_rules(&self, explanation: &str) -> Result<()> {
         if Rule::all(&self.others).next().is_none() {
             return Ok(());
@@ -152,7 +152,7 @@ impl SchemaFile {
 fn read_import(path: &Path) -> Result<Arc<str>> {
     let text = read_text(path)?;
     let is_saved = |json: Value| format::is_wrapper(&json) && json["schemaType"].is_string();
-    // As a JSON Schema, such a file would take every record.
+    // Read as a JSON Schema, such a file would accept every record.
     if text.contains("\"schemaType\"") && format::first_value(&text).is_some_and(is_saved) {
         return Err(refusal(path, "is a request or an answer of a registry, which cannot be imported; save only the text of its schema"));
     }

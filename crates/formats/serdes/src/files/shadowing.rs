@@ -1,4 +1,4 @@
-//! Makes sure that a registry leads each `$ref` of a JSON Schema to the file that was found for it.
+//! Ensures that a registry resolves each JSON Schema `$ref` to the same file as the loader.
 //!
 //! A registry keeps the references of a schema and of all its imports in one list, where the first
 //! of a name hides the others, and it resolves each name against the top schema. So the `id.json` of
@@ -14,14 +14,14 @@ use ottla_wire::internal::SharedSort;
 
 use crate::local::{Import, Need, reached};
 
-/// The links that the checks of one schema and its imports may follow.
+/// The maximum number of links followed while checking one schema and its imports.
 const STEPS: usize = 5_000_000;
 
-/// What a file is called, and where its links lead.
+/// A file's ids and link targets.
 #[derive(Default)]
 pub(super) struct Document {
     pub(super) path: PathBuf,
-    /// Its `$id`, or an empty text.
+    /// The file's `$id`, or an empty string.
     pub(super) id: String,
     /// The ids of the file and of its subschemas.
     pub(super) ids: Vec<String>,
@@ -32,20 +32,20 @@ pub(super) struct Document {
 pub(super) struct Check<'a> {
     pub(super) top: &'a Document,
     pub(super) imports: &'a [Import],
-    /// One for each import.
+    /// Parallel to `imports`.
     pub(super) documents: &'a [Document],
     pub(super) steps: &'a mut usize,
 }
 
 impl<'a> Check<'a> {
-    /// Returns the references with which every link leads to its file. They are `needs` if possible.
+    /// Returns references that resolve every link correctly: `needs` itself if possible.
     pub(super) fn references(&mut self, needs: Vec<Need>) -> Result<Vec<Need>, String> {
         if self.misled(&needs)?.is_none() {
             return Ok(needs);
         }
         let mut all = self.names_from_top()?;
         let hidden = self.hidden_names(&all)?;
-        // An import has a lower position than those that need it, so it comes before their names.
+        // Imports have lower indexes than their dependents, so their names are listed first.
         all.shared_sort_by_key(|need| (!hidden.contains(&need.name), need.import));
         all.extend(needs.into_iter().filter(|need| need.import.is_none()));
         match self.misled(&all)? {

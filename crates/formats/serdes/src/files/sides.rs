@@ -1,7 +1,7 @@
 //! Loads two versions of a schema from two trees of files, each with its own imports.
 //!
-//! Invariant: if both versions read one file although it has a twin in the other's tree, that is an
-//! error. The comparison would otherwise miss every change in that file.
+//! Invariant: it is an error if both versions import the same file while the other tree has a
+//! different copy. The comparison would miss every change in that file.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -22,13 +22,12 @@ pub struct Side {
 #[derive(Debug, PartialEq, Eq)]
 pub struct SharedFile {
     pub path: PathBuf,
-    /// Another text at the same place in the other version's tree.
+    /// A file with different content at the same relative path in the other version's tree.
     pub twin: Option<PathBuf>,
 }
 
 impl Side {
-    /// Loads a file. An include folder in the tree of one of the `others` stands for the same place
-    /// in the file's own tree.
+    /// Loads a file. Include folders in the trees of `others` are mapped into the file's own tree.
     pub fn load(file: &SchemaFile, includes: &[PathBuf], others: &[&SchemaFile]) -> Result<Side> {
         let folder = folder_of(&file.path)?;
         let mut all_trees = Vec::new();
@@ -46,7 +45,7 @@ impl Side {
                 foreign.push(include);
             }
         }
-        // A single file in a folder such as /tmp has nothing to do with what lies below that.
+        // Do not search the subfolders of a lone file in a folder such as /tmp.
         let flat = (!foreign.is_empty() && !roots.contains(&folder)).then(|| folder.clone());
         roots.push(folder.clone());
         let skipped: Vec<PathBuf> = all_trees.into_iter().map(|trees| trees.other).collect();
@@ -80,8 +79,8 @@ impl Side {
     }
 }
 
-/// The folders at which the paths of two files part, such as `new` and `old` for `new/shop/a.proto`
-/// and `old/shop/a.proto`. One may lie in the other.
+/// The folders at which the paths of two files diverge, such as `new` and `old` for
+/// `new/shop/a.proto` and `old/shop/a.proto`. One may lie in the other.
 struct Trees {
     own: PathBuf,
     other: PathBuf,
@@ -101,13 +100,13 @@ impl Trees {
         path.starts_with(&self.own) && !(path.starts_with(&self.other) && self.other.starts_with(&self.own))
     }
 
-    /// Returns the place in the own tree for a path of the other one.
+    /// Maps a path in the other tree to this tree.
     fn counterpart(&self, path: &Path) -> Option<PathBuf> {
         Some(self.own.join(path.strip_prefix(&self.other).ok().filter(|_| !self.is_own(path))?))
     }
 }
 
-/// Returns the real path that lies from `to` as `path` lies from `from`.
+/// Rebases `path` from `from` onto `to`, and canonicalizes it.
 fn moved(path: &Path, from: &Path, to: &Path) -> Option<PathBuf> {
     let (up, below) = from.ancestors().enumerate().find_map(|(up, common)| Some((up, path.strip_prefix(common).ok()?)))?;
     let way: PathBuf = std::iter::repeat_n(Component::ParentDir, up).collect();

@@ -1,4 +1,4 @@
-//! Files as people save them and lay them out.
+//! Tests of loading schema files in realistic encodings and folder layouts.
 
 use std::fs;
 use std::path::PathBuf;
@@ -287,7 +287,7 @@ fn a_file_may_refer_to_itself_by_its_name() {
 /// Files in three folders, of which each may refer to those after it.
 const LAYOUT: [&str; 7] = ["top.json", "a/x.json", "b/x.json", "x.json", "a/id.json", "b/id.json", "id.json"];
 
-/// Returns a tree in which each file demands its own name, and the one record that it takes.
+/// Returns a tree in which each schema requires its own file name, and the only valid record.
 fn linked(edges: &[bool], has_ids: bool) -> (Tree, Value) {
     let (mut files, mut records) = (Vec::new(), vec![Value::Null; LAYOUT.len()]);
     for (from, name) in LAYOUT.iter().enumerate().rev() {

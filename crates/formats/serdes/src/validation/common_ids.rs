@@ -1,11 +1,11 @@
-//! The shortcut for the usual batch, in which all records have the same id in front of their data.
+//! The fast path for batches in which all records have the same schema id prefix.
 //!
 //! It reads only what leads to the ids, because parsing each record a second time would cost a broker
 //! more than the rest of the check. It gives up on anything unusual.
 
 use crate::wire::{Framed, SchemaId};
 
-/// A zero and an id.
+/// The magic byte 0 and a 4-byte schema id.
 type Prefix = [u8; 5];
 
 /// Returns the id of all keys and that of all values in uncompressed `records`. A part has none if it

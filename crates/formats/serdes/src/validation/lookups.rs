@@ -1,4 +1,4 @@
-//! Remembers the registry's answers about ids, and asks for new ones in tasks of their own.
+//! Caches schema id lookups, and runs new ones in background tasks.
 //!
 //! Invariant: whatever producers send, at most [`SLOTS`] lookups begin in each [`PAUSE`]. A topic has
 //! one at a time, so a flood of ids in one topic does not delay the others.
@@ -21,19 +21,18 @@ use crate::error::Boxed;
 use crate::registry::Registry;
 use crate::wire::{Part, SchemaId};
 
-/// The lookups that run at once.
 const SLOTS: usize = 4;
-/// How long a lookup keeps its slot at least, and how long if it has failed.
+/// The minimum time for which a lookup holds its slot, after success and after failure.
 pub(super) const PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
-/// The batches of a topic that may queue for lookups, and how long each may.
+/// The maximum number of batches per topic that wait for lookups, and their timeout.
 const QUEUE_PLACES: usize = 64;
 const QUEUE_PATIENCE: Duration = Duration::from_secs(10);
-/// One refused id decides about a batch. A few more are looked up to name their records too.
+/// One rejected id fails a batch. A few more are looked up so that the error lists their records.
 pub(super) const MAX_REFUSED_IDS: usize = 4;
-/// A registry that has not answered after this time counts as away.
+/// The response time after which the registry is considered unavailable.
 const SLOW: Duration = Duration::from_secs(2);
-/// How long it counts as away after the last sign of that.
+/// How long the registry is considered unavailable after the last failure.
 const OUTAGE_MEMORY: Duration = Duration::from_secs(5);
 
 /// An id in the keys or the values of a topic.
@@ -47,7 +46,6 @@ pub(super) struct Accepted {
     pub(super) permit: Permit,
 }
 
-/// What is known about an id of a batch.
 pub(super) enum Standing {
     Accepted(Arc<Accepted>),
     Refused(Arc<str>),
@@ -59,12 +57,12 @@ struct Outage {
     cause: String,
 }
 
-/// What all topics share.
+/// The lookup state shared by all topics.
 pub(super) struct Lookups {
     registry: Registry,
     cache_ttl: Duration,
     accepted: Mutex<Cache<Key, Arc<Accepted>>>,
-    /// When the registry was asked, and the reason.
+    /// Rejected ids, with the time of the lookup and the reason.
     refused: Mutex<Cache<Key, (Instant, Arc<str>)>>,
     slots: Semaphore,
     outage: watch::Sender<Option<Outage>>,
@@ -95,7 +93,7 @@ impl Lookups {
         (self.begun.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed))
     }
 
-    /// Returns the registry's answer, or `None` if it gives none. Notes whether it is away.
+    /// Queries the registry and tracks outages. Returns `None` if the query fails.
     async fn ask(&self, question: Question<'_>) -> Option<Answer> {
         self.begun.fetch_add(1, Ordering::Relaxed);
         let mut asking = pin!(question.ask());
@@ -129,7 +127,7 @@ pub(super) struct Topic {
     lookups: Arc<Lookups>,
     number: u64,
     pub(super) name: String,
-    /// For keys and for values.
+    /// The key rule and the value rule.
     pub(super) rules: [Option<Rule>; 2],
     places: Arc<Semaphore>,
     turn: tokio::sync::Mutex<()>,
@@ -147,13 +145,12 @@ impl Topic {
         })
     }
 
-    /// Returns why the registry counts as away, if it does.
+    /// Returns the cause of the current registry outage, if any.
     pub(super) fn outage(&self) -> Option<String> {
         self.lookups.outage.borrow().as_ref().filter(|outage| outage.seen.elapsed() < OUTAGE_MEMORY).map(|outage| outage.cause.clone())
     }
 
-    /// Returns what is known about an id in a batch that has `arrived` then. An answer is renewed
-    /// after half of its life, so that a steady producer never waits.
+    /// Returns an id's status. Entries refresh at half their TTL, so busy producers never wait.
     pub(super) fn standing(self: &Arc<Self>, wanted: Wanted, arrived: Instant) -> Standing {
         let Some(accepted) = self.accepted(wanted) else {
             return self.refusal_since(wanted, arrived).map_or(Standing::Unknown, Standing::Refused);
@@ -177,15 +174,15 @@ impl Topic {
         refused.get(&(self.number, wanted)).filter(|(asked, _)| *asked >= arrived).map(|(_, reason)| Arc::clone(reason))
     }
 
-    /// Starts lookups for which nobody waits.
+    /// Starts background lookups, unless one is already running.
     pub(super) fn look_up_if_idle(self: &Arc<Self>, ids: &[Wanted], arrived: Instant) {
         if self.places.available_permits() == QUEUE_PLACES {
             drop(self.look_up(ids.to_vec(), arrived));
         }
     }
 
-    /// Starts lookups, unless the queue is full. The future ends when they have, or when there is news
-    /// of an outage. They go on if it is dropped.
+    /// Starts lookups, unless the queue is full. The future completes when they finish or an outage
+    /// is reported. Dropping it does not cancel them.
     pub(super) fn look_up(self: &Arc<Self>, ids: Vec<Wanted>, arrived: Instant) -> Option<Boxed<'static, ()>> {
         let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
         let (topic, mut outage, (done, ended)) = (Arc::clone(self), self.lookups.outage.subscribe(), oneshot::channel());
@@ -203,7 +200,7 @@ impl Topic {
         }))
     }
 
-    /// Drops `done` before its last pause, which is only for the sake of the registry.
+    /// Looks up the ids one at a time. Drops `done` before the final rate-limiting pause.
     async fn answer_in_turn(&self, ids: &[Wanted], arrived: Instant, done: oneshot::Sender<()>) {
         let (mut done, mut refusals) = (Some(done), 0);
         for (position, &wanted) in ids.iter().enumerate() {
@@ -226,7 +223,7 @@ impl Topic {
         }
     }
 
-    /// Asks the registry and stores its answer. Returns whether it gave one.
+    /// Queries the registry and caches the result. Returns `false` if the query failed.
     async fn answer(&self, (part, id): Wanted, asked: Instant) -> bool {
         let (lookups, key) = (&self.lookups, (self.number, (part, id)));
         let Some(rule) = self.rules[part as usize] else { return true };

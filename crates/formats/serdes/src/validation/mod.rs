@@ -1,5 +1,4 @@
-//! Checks a producer's records against the registry, for a broker. `docs/broker/schema-validation.md`
-//! states what users can rely on.
+//! Broker-side schema validation of produced records. See `docs/broker/schema-validation.md`.
 //!
 //! | File | Job |
 //! |---|---|
@@ -8,9 +7,9 @@
 //! | `lookups` | what is known about ids, and when the registry is asked |
 //! | `question` | the requests that decide about one id |
 //!
-//! Invariant: a check never waits. It starts the lookups that it needs, and the broker waits.
-//! Invariant: an id is refused only by an answer that was asked for after its batch had arrived. So
-//! an id passes as soon as it is registered, and an outage never looks like an invalid record.
+//! Invariant: a check never blocks. It starts the lookups that it needs, and the broker waits.
+//! Invariant: an id is rejected only by a lookup that started after its batch arrived. So an id is
+//! accepted as soon as it is registered, and an outage never looks like an invalid record.
 
 mod common_ids;
 mod lookups;
@@ -35,8 +34,7 @@ use self::settings::Settings;
 pub struct Validator(Arc<Lookups>);
 
 impl Validator {
-    /// Takes the broker's properties for the registry, and connects when a record needs it. `warn`
-    /// gets the lines for the broker's log.
+    /// Creates a validator from broker properties. It connects lazily and logs through `warn`.
     pub fn new(properties: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Validator, String> {
         let settings = Settings::read(properties)?;
         settings.warnings.iter().for_each(|warning| warn(warning));
@@ -58,8 +56,7 @@ impl Validator {
 pub struct TopicValidator(Arc<Topic>);
 
 impl TopicValidator {
-    /// Must be called on a Tokio runtime. It may call a malformed batch valid, so the caller must
-    /// check the structure too.
+    /// Needs a Tokio runtime. A malformed batch may pass, so the caller must check its structure.
     pub fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError> {
         scan::check(&self.0, batch, attempt)
     }

@@ -14,18 +14,18 @@ use crate::wire::{Part, SchemaId};
 
 pub(super) enum Answer {
     Yes(Permit),
-    /// With the reason, for the producer.
+    /// Rejected, with the reason to send to the producer.
     No(String),
 }
 
-/// What is left to check of each record with a registered id.
+/// The checks that remain for each record whose schema id is registered.
 #[derive(Default)]
 pub(super) struct Permit {
-    /// `None` if the id alone decides.
+    /// `None` if only the id is validated.
     pub(super) codec: Option<(SchemaType, Box<dyn Codec>)>,
     /// The subjects that have the schema, if the subject depends on a record's Protobuf message.
     pub(super) subjects: Option<HashSet<String>>,
-    /// The bytes of text that it stands for.
+    /// The size of the schema text, used as the cache weight.
     pub(super) size: usize,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Question<'a> {
 }
 
 impl Question<'_> {
-    /// An error says nothing about the schema.
+    /// Runs the query. An error means that the lookup failed, not that the schema is invalid.
     pub(super) async fn ask(&self) -> Result<Answer> {
         let id = self.id;
         match self.decide().await {
@@ -48,8 +48,7 @@ impl Question<'_> {
         }
     }
 
-    /// A 404 without a code of the registry's own comes from a wrong URL, or from a registry that is
-    /// too old for GUIDs.
+    /// A 404 without a registry error code means a wrong URL, or a registry without GUID support.
     fn means_unknown(&self, error: &SerdesError) -> bool {
         error.is_not_found() && (error.error_code() != Some(404) || matches!(self.id, SchemaId::Guid(_)))
     }

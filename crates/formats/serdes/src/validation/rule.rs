@@ -1,4 +1,4 @@
-//! What a topic demands of its keys or of its values.
+//! A topic's validation rule for its keys or values.
 
 use crate::subject::SubjectNameStrategy;
 

@@ -1,4 +1,4 @@
-//! Holds the records of one batch against what is known about their schemas.
+//! Validates the records of one batch against cached schema lookups.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -19,46 +19,46 @@ use crate::error::Boxed;
 use crate::subject::subject_name;
 use crate::wire::{Framed, Part, PathBuffer, SchemaId};
 
-/// How long a brief attempt may take, and how long any other.
+/// The time limits of a brief attempt (which blocks other requests) and of a full one.
 const BRIEF_TIME: Duration = Duration::from_millis(2);
 const LONGEST_TIME: Duration = Duration::from_secs(10);
-/// The most bytes that a brief attempt holds against schemas.
+/// The maximum number of bytes that a brief attempt validates.
 const BRIEF_BYTES: usize = 256 << 10;
-/// The clock is read after this much work, of which an id is 1.
+/// The units of work between deadline checks. Checking one id costs 1.
 const WORK_PER_READING: u32 = 512;
 const WORK_OF_AVRO: u32 = 16;
-/// The most ids that one pass has looked up.
+/// The maximum number of ids for which one pass starts lookups.
 const MAX_UNKNOWN_IDS: usize = 100;
-/// A response may have thousands of reasons.
+/// The maximum length of a record error, because a response may have thousands.
 const REASON_CHARACTERS: usize = 300;
 
-/// How the reason begins for a key and for a value. A producer has nothing else to know it by.
+/// The error prefixes for keys and values. Producers identify validation errors only by these.
 const OPENINGS: [&str; 2] = ["Invalid key: ", "Invalid value: "];
 const NO_ID: &str = "no schema id is in front of the data or in a header; write it with a serializer of the Schema Registry";
 
-/// The circumstances of a check.
+/// The parameters of one validation attempt.
 pub struct Attempt {
     /// When the batch came. It stays the same for all attempts.
     pub arrived: Instant,
     pub limits: DecompressionLimits,
-    /// The most records that a verdict names.
+    /// The maximum number of record errors to report.
     pub max_errors: usize,
     /// Whether other requests wait for this thread.
     pub is_brief: bool,
-    /// Whether the verdict may be [`Verdict::Pending`].
+    /// Whether the result may be [`Verdict::Pending`].
     pub may_wait: bool,
 }
 
 pub enum Verdict {
     Valid,
-    /// `errors` has the index and the reason of the first of `count` records.
+    /// `count` records are invalid. `errors` has the index and reason for the first ones.
     Invalid {
         count: usize,
         errors: Vec<(i32, String)>,
     },
     /// The registry is being asked. Await this, and check again.
     Pending(Boxed<'static, ()>),
-    /// Nobody can tell now, for this reason.
+    /// Validation is currently impossible, for this reason.
     Unavailable(String),
     /// The check needs more time than the attempt has.
     TooLong,
@@ -85,7 +85,7 @@ pub(super) fn check(topic: &Arc<Topic>, batch: &BatchView<'_>, attempt: &Attempt
     }
 }
 
-/// Returns false also if the shortcut cannot tell.
+/// The fast path. Also returns `false` if it cannot decide.
 fn has_only_accepted_ids(topic: &Arc<Topic>, batch: &BatchView<'_>, arrived: Instant) -> bool {
     if batch.header().compression() != Ok(Compression::None) {
         return false;
@@ -106,7 +106,7 @@ impl From<BatchError> for Stop {
     }
 }
 
-/// The ids of a batch. Each is asked for once, because the cache takes a lock.
+/// The statuses of a batch's ids. Each is fetched once, because the shared cache takes a lock.
 #[derive(Default)]
 struct Ids {
     standings: Vec<Standing>,
@@ -138,11 +138,11 @@ impl Ids {
     }
 }
 
-/// What has come of the records so far.
+/// The validation results so far.
 struct Findings<'a> {
     topic: &'a Arc<Topic>,
     attempt: &'a Attempt,
-    /// That of the current record.
+    /// The index of the current record.
     index: i32,
     count: usize,
     last_invalid: Option<i32>,
@@ -173,7 +173,7 @@ impl Findings<'_> {
         }
     }
 
-    /// Checks what the id alone does not decide: the subject of a Protobuf message, and the data.
+    /// Validates the payload, and the subject if it depends on the Protobuf message.
     fn content(&mut self, part: Part, rule: Rule, framed: &Framed<'_>, accepted: &Accepted) -> Result<(), Stop> {
         let Some((schema_type, codec)) = &accepted.permit.codec else { return Ok(()) };
         let (id, mut path, mut data) = (framed.id, &[][..], framed.data());
@@ -206,7 +206,7 @@ impl Findings<'_> {
         if !rule.is_full {
             return Ok(());
         }
-        // Only with Avro does the size of a record tell how long its check takes at most.
+        // Only Avro's validation time is bounded by the record size.
         self.work += match schema_type {
             SchemaType::Avro => WORK_OF_AVRO,
             _ if self.attempt.is_brief => return Err(Stop::TooLong),

@@ -1,4 +1,4 @@
-//! Reads a broker's properties for its registry. They are those of a client behind `confluent.`,
+//! Reads a broker's properties for its registry. They are the client's, prefixed with `confluent.`,
 //! except that `confluent.ssl.*` stands for `schema.registry.ssl.*`.
 
 use std::collections::BTreeMap;
@@ -8,10 +8,10 @@ use crate::config::RegistryConfig;
 
 const MAX_CACHE_SIZE: &str = "confluent.schema.registry.max.cache.size";
 const CACHE_TTL: &str = "schema.validation.cache.ttl.ms";
-/// The beginning of the settings with which Confluent's broker remembers what a registry lacks.
+/// The prefix of Confluent's negative cache settings.
 const MISSING: &str = "confluent.missing.";
 
-/// Producers wait, so an instance that hangs is given up sooner than by other clients.
+/// Shorter timeouts than other clients have, because producers wait for the result.
 const DEFAULTS: [(&str, &str); 4] =
     [("http.connect.timeout.ms", "2000"), ("http.read.timeout.ms", "5000"), ("max.retries", "1"), ("retries.wait.ms", "50")];
 const CALL_LIMIT: Duration = Duration::from_secs(60);
@@ -19,7 +19,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(60);
 pub(super) struct Settings {
     pub(super) registry: RegistryConfig,
     pub(super) max_cache_size: usize,
-    /// How long an id passes without the registry being asked again.
+    /// How long an accepted id is cached.
     pub(super) cache_ttl: Duration,
     pub(super) warnings: Vec<String>,
 }
@@ -53,7 +53,7 @@ fn name_for_client(name: &str) -> Option<String> {
     Some(if bare.starts_with("ssl.") { format!("schema.registry.{bare}") } else { bare.to_owned() })
 }
 
-/// Gives the properties in a client's message the names that they have for a broker.
+/// Rewrites the client property names in an error message to the broker's names.
 pub(super) fn with_broker_names(message: &str) -> String {
     let renamed = |word: &str| {
         let name = word.trim_start_matches('(');

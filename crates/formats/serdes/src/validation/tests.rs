@@ -1,4 +1,4 @@
-//! Checks of batches against a registry that only knows who has which id. `tests/it` has the real one.
+//! Tests of batch validation against a mock registry. `tests/it` uses the real one.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -17,7 +17,7 @@ use crate::subject::SubjectNameStrategy;
 struct Held {
     /// The ids under `t-value`.
     ids: Vec<i32>,
-    /// What it answers to everything while it is away.
+    /// The response to all requests during a simulated outage.
     failure: Option<(u16, &'static str)>,
 }
 
@@ -57,7 +57,7 @@ impl Fixture {
         Fixture { held, validator, topic }
     }
 
-    /// Returns the indexes of the invalid records, or why nobody can tell now.
+    /// Returns the indexes of the invalid records, or why validation is unavailable.
     async fn attempt(&self, ids: &[i32]) -> Result<Vec<i32>, String> {
         let mut builder = BatchBuilder::new(Compression::None);
         for id in ids {

@@ -23,7 +23,7 @@ const SCHEMAS: [(&str, &str); 5] = [
     ("$OUTER", r#"{"type":"record","name":"Outer","fields":[{"name":"r","type":"R"}]}"#),
 ];
 
-/// Returns whether the answer has all that is expected. Its objects may have more fields.
+/// Returns whether the response contains `expected`. Objects may have extra fields.
 fn fits(answer: &Value, expected: &Value) -> bool {
     match (answer, expected) {
         (Value::Object(_), Value::Object(fields)) => fields.iter().all(|(name, value)| fits(&answer[name], value)),

@@ -1,4 +1,4 @@
-//! Random changes, of which some are cut short, with compactions and restarts between them.
+//! Randomized tests with interrupted writes, compactions and restarts.
 
 use std::collections::BTreeMap;
 

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use super::fits;
 use super::memory::{Registry, Topic};
 
-/// Returns an Avro record with these fields.
 fn record(names: &[&str]) -> String {
     let fields: Value = names.iter().map(|name| json!({"name": name, "type": "int", "default": 0})).collect();
     json!({"type": "record", "name": "R", "fields": fields}).to_string()
@@ -104,7 +103,7 @@ async fn a_registration_edits_and_propagates_tags() {
     let added = json!({"schema": record(&["a", "b"]), "schemaTagsToAdd": [field("R.a", &["PII", "X"])], "schemaTagsToRemove": [field("R.a", &["X"])]});
     assert_eq!(register(&registry, added).await["metadata"]["properties"]["confluent:version"], "2");
     let propagating = |names: &[&str]| json!({"schema": record(names), "propagateSchemaTags": true});
-    // The first version has this text, but the request means it with the tags.
+    // Version 1 has the same text, but this request also propagates the tags.
     assert_eq!(register(&registry, propagating(&["a", "b"])).await["version"], 2);
     for _ in 0..2 {
         assert_eq!(register(&registry, propagating(&["a", "c"])).await["version"], 3);

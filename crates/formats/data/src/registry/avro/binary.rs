@@ -11,7 +11,7 @@ use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Type, Value};
 
 pub(super) struct Reader<'a> {
-    /// Values of bytes share the memory of their record.
+    /// The record's buffer. Byte values are zero-copy slices of it.
     record: &'a Bytes,
     pub(super) input: Input<'a>,
 }
@@ -161,8 +161,7 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
     }
 }
 
-/// Writes the branch that a union's struct has by name or by place, or else the first one that can
-/// hold the value.
+/// Writes a union. The branch is chosen by name or position, or else is the first that fits.
 fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
     let member = union_member(value).filter(|_| matches!(node.shape, Shape::Union(_)));
     let field = member.and_then(|(name, _)| match value {

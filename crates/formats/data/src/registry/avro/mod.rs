@@ -1,5 +1,4 @@
-//! Avro. `text` makes a schema from Connect's, `types` maps one back, and `binary` converts
-//! records.
+//! Avro: `text` generates schemas, `types` maps them to Connect, and `binary` converts records.
 //!
 //! Source: `AvroData`, for the names and properties that others expect in a schema.
 
@@ -17,7 +16,7 @@ const UNION: &str = "io.confluent.connect.avro.Union";
 const ENUM: &str = "io.confluent.connect.avro.Enum";
 const RECORD_DOC: &str = "io.confluent.connect.avro.record.doc";
 const FIELD_DOC: &str = "io.confluent.connect.avro.field.doc.";
-/// Marks a default that belongs to the field, and not to its type.
+/// Marks a default that belongs to the field instead of its type.
 const FIELD_DEFAULT: &str = "io.confluent.connect.avro.field.default";
 const FIXED_SIZE: &str = "connect.fixed.size";
 const PRECISION: &str = "connect.decimal.precision";

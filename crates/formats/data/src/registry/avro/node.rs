@@ -12,7 +12,7 @@ pub(super) struct Node {
 
 #[derive(Clone)]
 pub(super) enum Shape {
-    /// Connect's type tells which one.
+    /// A primitive, identified by the Connect schema's type.
     Primitive,
     /// A time in microseconds or nanoseconds, which is a plain integer in Connect.
     FineTime,
@@ -22,9 +22,9 @@ pub(super) enum Shape {
     Map(Box<Node>),
     /// A map as an array of keys and values.
     Entries(Box<[Node; 2]>),
-    /// Each field has the default for a value that lacks it.
+    /// A record's fields, each with the default to write if the value lacks the field.
     Record(IndexMap<String, (Node, Option<Value>)>),
-    /// A union of one type, and perhaps null. Connect has that type's value.
+    /// A union of one type and optionally null. It maps to that type in Connect.
     Nullable(Vec<Option<Node>>),
     /// A union of several types. Connect has a struct with a field for each.
     Union(Vec<Option<Node>>),

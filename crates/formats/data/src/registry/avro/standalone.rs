@@ -23,7 +23,6 @@ impl AvroWriter {
         Ok(AvroWriter { root: types::read(types::of(&*parsed)?, options)?, text, options })
     }
 
-    /// Returns the Avro schema.
     pub fn text(&self) -> &str {
         &self.text
     }

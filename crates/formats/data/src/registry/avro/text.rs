@@ -1,5 +1,5 @@
-//! Makes the Avro schema for one of Connect's. The order of the properties is Confluent's, because
-//! it decides whether the registry takes a schema for one that it has.
+//! Generates an Avro schema from a Connect schema. Properties are in Confluent's order, because the
+//! order determines whether the registry treats two schemas as the same.
 
 use std::collections::HashMap;
 
@@ -61,8 +61,8 @@ impl Writer {
         })
     }
 
-    /// Avro tells the branches of a union apart only by their types. A union with two of one type
-    /// becomes a record, and so does Protobuf's, whose members have names.
+    /// Returns whether the schema can be an Avro union, whose branches must differ in type.
+    /// Otherwise it becomes a record, as does a Protobuf oneof, whose members have names.
     fn suits_a_union<'a>(&self, schema: &'a Schema) -> bool {
         let kind = |branch: &'a Schema| match &branch.ty {
             Type::Int8 | Type::Int16 => (Type::Int32.name(), None, None),
@@ -139,7 +139,7 @@ impl Writer {
     }
 
     fn record(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
-        // Different unions share a name.
+        // Different unions share one schema name, so it cannot be used as the record name.
         let name = schema.name.clone().filter(|_| !is_union(schema)).unwrap_or_else(|| {
             let known = self.nameless.iter().position(|known| *known == schema.ty);
             self.nameless.extend(known.is_none().then(|| schema.ty.clone()));
@@ -192,7 +192,7 @@ impl Writer {
         Ok(field)
     }
 
-    /// Adds what Avro's own types cannot say.
+    /// Adds properties for the Connect metadata that Avro types cannot express.
     fn describe(&self, schema: &Schema, properties: &mut JsonMap) -> Result<()> {
         let mut add = |key: &str, value: Option<Json>| properties.extend(value.map(|value| (key.to_owned(), value)));
         if schema.logical() == Some(Logical::Decimal) {

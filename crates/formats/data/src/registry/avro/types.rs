@@ -30,7 +30,7 @@ pub(super) fn read(types: &Types, options: Options) -> Result<Option<Node>> {
 struct Mapper<'a> {
     types: &'a Types,
     options: Options,
-    /// The records around the type that is being mapped.
+    /// The stack of enclosing records, to detect recursion.
     open: Vec<Id>,
     budget: Budget,
 }
@@ -156,7 +156,7 @@ impl Mapper<'_> {
             schema.version = version.try_into().ok();
         }
         let mut add = |key: &str, value: &Json<'_>| {
-            // The schema's own scale counts, because the bytes were written with it.
+            // The Avro type's scale takes precedence, because the bytes were written with it.
             if let Some(value) = value.as_str() {
                 schema.parameters.entry(key.to_owned()).or_insert_with(|| value.to_owned());
             }

@@ -1,5 +1,4 @@
-//! JSON Schema. `text` makes a schema from Connect's, `types` reads one, and `values` converts the
-//! records.
+//! JSON Schema: `text` generates schemas, `types` reads them, and `values` converts records.
 
 pub(super) mod text;
 mod types;
@@ -11,7 +10,7 @@ use super::model::{Budget, Plan, Tell};
 use super::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
-/// The beginning of the parameters that only this converter reads.
+/// The prefix of the schema parameters that are specific to this converter.
 const NAMESPACE: &str = "io.confluent.connect.json";
 const ENUM: &str = "io.confluent.connect.json.Enum";
 const ONE_OF: &str = "io.confluent.connect.json.OneOf";

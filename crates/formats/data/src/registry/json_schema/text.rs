@@ -11,7 +11,7 @@ pub(crate) fn text(schema: Option<&Schema>, options: Options) -> Result<String> 
     schema.map_or(Ok(json!({})), |schema| nullable(schema, None, options, 0)).map(|json| json.to_string())
 }
 
-/// `index` is the place of a field, which the order of an object's properties does not keep.
+/// `index` records the field's position, because JSON properties are unordered.
 fn nullable(schema: &Schema, index: Option<usize>, options: Options, depth: usize) -> Result<Json> {
     let depth = deeper(depth)?;
     let mut branches = Vec::from_iter(schema.optional.then(|| json!({"type": "null"})));

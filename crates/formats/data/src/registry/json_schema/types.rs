@@ -1,5 +1,4 @@
-//! Finds Connect's schema for a JSON Schema. It reads the types, and leaves the assertions to the
-//! validator.
+//! Converts a JSON Schema's types to a Connect schema. Constraints are left to the validator.
 
 use indexmap::IndexMap;
 use ottla_schema::Dependency;
@@ -43,7 +42,7 @@ impl<'a> Place<'a> {
 /// The subschemas of an object's properties, and the names of those that are required.
 #[derive(Default)]
 struct Properties<'a> {
-    /// Each has at least one subschema, and more if several parts of an `allOf` give it a type.
+    /// The subschemas of each property: several if more than one `allOf` part gives it a type.
     all: IndexMap<&'a str, Vec<Place<'a>>>,
     required: std::collections::HashSet<&'a str>,
 }
@@ -166,8 +165,7 @@ impl<'a> Reader<'a> {
         Ok(Schema::structure(fields.into_iter().map(|field| field.1).collect()))
     }
 
-    /// Returns the schema of the last place, with what the other places add to it, because a value
-    /// has to fit them all.
+    /// Merges the other subschemas into the last one, because a value must match them all.
     fn merged(&mut self, places: &[Place<'a>], depth: usize) -> Result<Schema> {
         // An array without items only adds assertions, such as `minItems`.
         let complete = places.iter().copied().rfind(|place| place.json["type"] != "array" || has_type(&place.json["items"]));
@@ -183,7 +181,7 @@ impl<'a> Reader<'a> {
                 for place in places {
                     self.collect(*place, &mut properties, depth)?;
                 }
-                // The fields of a `oneOf` with null are not among those that were gathered.
+                // The collected properties do not include the fields of a nullable `oneOf`.
                 if fields.iter().any(|field| !properties.all.contains_key(field.name.as_str())) {
                     return Ok(schema);
                 }
@@ -200,8 +198,7 @@ impl<'a> Reader<'a> {
         Ok(schema)
     }
 
-    /// Returns the type that one part has given, with the items, the values of a map or the
-    /// restriction to integers that any part of these places has.
+    /// Narrows `ty` by these subschemas' item types, map value types and integer restrictions.
     fn narrowed(&mut self, places: &[Place<'a>], ty: Type, depth: usize) -> Result<Type> {
         let mut parts = Vec::new();
         for place in places {
@@ -211,7 +208,7 @@ impl<'a> Reader<'a> {
             parts.iter().map(|part| part.at(&part.json[key])).filter(|inner| has_type(inner.json)).collect()
         };
         let (items, values) = (inner("items"), inner("additionalProperties"));
-        // The items of a branch are not among those that were gathered.
+        // The collected parts do not include the items of `oneOf` and `anyOf` branches.
         let has_branches = parts.iter().any(|part| part.list("oneOf").chain(part.list("anyOf")).any(|branch| has_type(branch.json)));
         Ok(match ty {
             Type::Array(_) if items.len() > 1 && !has_branches => Type::Array(SchemaRef::new(self.merged(&items, depth)?)),

@@ -45,8 +45,8 @@ fn entries(json: &RawValue) -> Result<IndexMap<String, &RawValue>> {
 pub(super) struct Reader {
     options: Options,
     budget: Budget,
-    /// The bytes of the members that no field has taken, and one for each integer that a double
-    /// may have rounded and each string that became a number.
+    /// A data loss score for choosing a union branch: the bytes of unmapped members, plus one for
+    /// each integer that a double may have rounded and each string that became a number.
     dropped: usize,
 }
 
@@ -127,8 +127,8 @@ impl Reader {
         }
     }
 
-    /// Takes a branch that fits and has the most of an object's members. Of several such, it takes the
-    /// first that drops the least, because branches may differ only further down.
+    /// Picks the matching branch that covers the most object members. Ties go to the first branch
+    /// that loses the least data, because branches may differ only in nested values.
     fn union(&mut self, schema: &SchemaRef, json: &RawValue, depth: usize) -> Result<Value> {
         self.budget.spend(schema.fields().len() * (1 + json.get().len() / 64))?;
         let members: Members<'_> = parse(json, "").unwrap_or_default();
@@ -169,7 +169,7 @@ fn integer(json: &RawValue) -> Result<i64> {
     whole.map_or(json.get(), |(whole, _)| whole).parse().map_err(|_| ConnectError::data("expected an integer of at most 64 bits"))
 }
 
-/// Jackson writes the numbers that JSON lacks as strings.
+/// Reads a float. Jackson writes NaN and the infinities as strings.
 fn real<T: std::str::FromStr>(json: &RawValue) -> Result<T> {
     let text = match json.get() {
         text @ ("\"NaN\"" | "\"Infinity\"" | "\"-Infinity\"") => text.trim_matches('"'),
@@ -178,7 +178,7 @@ fn real<T: std::str::FromStr>(json: &RawValue) -> Result<T> {
     text.parse().map_err(|_| ConnectError::data("expected a number"))
 }
 
-/// Unlike Jackson's, these escapes have small letters, and the bytes of a key must not change.
+/// Writes a string with lowercase escapes, unlike Jackson. Keep this: key bytes must not change.
 fn write_text(text: &str, out: &mut Vec<u8>) -> Result<()> {
     serde_json::to_writer(out, text).map_err(ConnectError::data)
 }
@@ -189,7 +189,7 @@ pub(super) fn write(schema: Option<&Schema>, value: &Value, options: Options, de
     if let Some((name, member)) = union_member(value) {
         let branches = if let Value::Struct(own) = value { own.schema().fields() } else { &[] };
         let own = branches.iter().find(|branch| branch.name == name).map(|branch| &*branch.schema);
-        // Readers would take a decimal in Base64 for the union's string.
+        // Readers would mistake a Base64 decimal for the union's string branch.
         let is_ambiguous = matches!(member, Value::Decimal(_)) && branches.iter().any(|branch| branch.schema.ty == Type::String);
         let options = Options { numeric_decimals: options.numeric_decimals || is_ambiguous, ..options };
         return write(own, member, options, depth, out);

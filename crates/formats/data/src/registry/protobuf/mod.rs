@@ -1,5 +1,5 @@
 //! Protobuf. `text` makes a schema from Connect's, and `types` does the reverse. `reading` and
-//! `writing` convert the values of records, whose bytes are the business of `ottla_schema`.
+//! `writing` convert the values of records, whose wire format is implemented in `ottla_schema`.
 
 pub(super) mod plan;
 mod reading;
@@ -13,7 +13,7 @@ use jiff::civil::{Date, date};
 
 const EPOCH: Date = date(1970, 1, 1);
 
-// The parameters in which Connect's schemas keep what Protobuf had.
+// Connect schema parameters that preserve Protobuf metadata.
 const ENUM: &str = "io.confluent.connect.protobuf.Enum";
 const TAG: &str = "io.confluent.connect.protobuf.Tag";
 const TYPE: &str = "io.confluent.connect.protobuf.Type";

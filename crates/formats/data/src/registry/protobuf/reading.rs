@@ -1,4 +1,4 @@
-//! Makes Connect's values of the fields that `ottla_schema` finds in a record.
+//! Converts the Protobuf fields that `ottla_schema` parses into Connect values.
 
 use jiff::civil::Date;
 use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Occurrences, Plain, Raw, Run, Scalar, Types};
@@ -8,7 +8,7 @@ use super::types::{Mapping, Message, Node, Shape, unknown_prefix};
 use crate::registry::model::{Budget, Tell, from_bytes, from_integer, map_of};
 use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Value};
 
-/// Returns the value of a record, and whether it lacks fields that the record has.
+/// Returns the record's value, and whether unknown fields were dropped.
 pub(super) fn read(types: &Types, root: &Node, record: &Bytes, tell: Tell<'_>) -> Result<(Value, bool)> {
     let mut reader = Reader { types, record, found: Occurrences::default(), budget: Budget::of_record(record.len()), tell };
     let whole = reader.found.push(record);
@@ -18,7 +18,7 @@ pub(super) fn read(types: &Types, root: &Node, record: &Bytes, tell: Tell<'_>) -
 
 struct Reader<'a> {
     types: &'a Types,
-    /// Values of bytes share it.
+    /// The record's buffer. Byte values are zero-copy slices of it.
     record: &'a Bytes,
     found: Occurrences<'a>,
     budget: Budget,

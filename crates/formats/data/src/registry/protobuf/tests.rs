@@ -10,7 +10,7 @@ use crate::{Bytes, ErrorKind, Result, Value};
 
 const LARGEST: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
 
-/// A plan, and what it has told.
+/// A codec and the warnings that it has reported.
 struct Rig {
     plan: Box<dyn Plan>,
     told: RefCell<Vec<String>>,
@@ -45,7 +45,7 @@ fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
 
 #[test]
 fn a_schema_may_stand_for_half_a_million_types() {
-    // A long name counts as 16, which keeps the test quick.
+    // A long name costs 16 units of the budget, which keeps the test quick.
     let constants: String = (0..100).map(|number| format!("C{number:0999} = {number};")).collect();
     let plan = |uses: usize| {
         let fields: String = (1..=uses).map(|number| format!("E f{number} = {number};")).collect();

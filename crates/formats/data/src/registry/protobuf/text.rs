@@ -1,5 +1,4 @@
-//! Makes the `.proto` text for one of Connect's schemas. Each type is declared inside the message
-//! that uses it.
+//! Generates `.proto` text from a Connect schema. Each type is nested in the message that uses it.
 //!
 //! Invariant: every name in the text has passed `identifier`, and every number has been parsed.
 
@@ -60,9 +59,8 @@ struct File {
     nameless: usize,
 }
 
-/// A message that is being written.
 struct Message {
-    /// The numbers that fields have or have brought along.
+    /// The field numbers that are already assigned or that fields specify explicitly.
     taken: HashSet<u32>,
     last: u32,
     /// The keyword and the body of each nested type, by its name.

@@ -1,4 +1,4 @@
-//! Gives each use of a Protobuf type its schema in Connect, and each field its place in a struct.
+//! Maps Protobuf types to Connect schemas, and Protobuf fields to struct positions.
 
 use std::sync::Once;
 
@@ -15,8 +15,7 @@ use crate::{ConnectError, Field, Result, Schema, SchemaRef, Type};
 pub(super) struct Node {
     pub(super) schema: SchemaRef,
     pub(super) shape: Shape,
-    /// The name by which notices call its field, or the outermost message. Each of the notices
-    /// below is told once.
+    /// The field or root message name used in warnings. Each warning below is reported once.
     pub(super) field: String,
     pub(super) changed_on_read: Once,
     pub(super) negative_written: Once,
@@ -31,8 +30,7 @@ impl Node {
 }
 
 pub(super) enum Shape {
-    /// A scalar, an enum, or a message that is a decimal, a date, a time or a timestamp. Connect's
-    /// schema tells which one.
+    /// A scalar, enum, decimal, date, time or timestamp, as given by the Connect schema.
     Plain,
     /// A message whose field 1 has the value.
     Wrapper(Scalar),
@@ -52,22 +50,22 @@ pub(super) enum Slot {
     Oneof(IndexMap<String, usize>),
 }
 
-/// What a field is in Connect.
+/// How a Protobuf field maps to Connect.
 pub(super) struct Mapping {
-    /// That of one item if the field is repeated, and that of an entry if it is a map.
+    /// The field's type: the item type if it is repeated, and the entry type if it is a map.
     pub(super) node: Node,
     pub(super) is_map: bool,
-    /// Whether it is null, and not zero or empty, if a record lacks it.
+    /// Whether an absent field is read as null instead of zero or empty.
     pub(super) is_nullable: bool,
-    /// Whether a writer refuses a null.
+    /// Whether writing null is an error.
     pub(super) is_required: bool,
-    /// The index of its slot.
+    /// The index of the corresponding field in the Connect struct.
     pub(super) slot: usize,
     /// Its index in the struct of its oneof.
     pub(super) choice: usize,
 }
 
-/// Returns the node of the first message. One that contains itself has none.
+/// Returns the node of the root message. Fails if the message is recursive.
 pub(super) fn root(types: &Types, options: Options) -> Result<Node> {
     let (schema, shape) = match wrapped(&types.messages[0]) {
         Some(scalar) => (scalar_schema(scalar, None), Shape::Wrapper(scalar)),
@@ -76,7 +74,7 @@ pub(super) fn root(types: &Types, options: Options) -> Result<Node> {
     Ok(Node::new(schema.into(), shape, types.messages[0].name()))
 }
 
-/// Returns how Java begins the name of a constant that the schema lacks.
+/// Returns the prefix of the name that Java gives to an unknown enum constant.
 pub(super) fn unknown_prefix(enumeration: &EnumType) -> String {
     format!("UNKNOWN_ENUM_VALUE_{}_", name_of(&enumeration.full_name, Options::default()))
 }
@@ -84,7 +82,7 @@ pub(super) fn unknown_prefix(enumeration: &EnumType) -> String {
 struct Mapper<'a> {
     types: &'a Types,
     options: Options,
-    /// The messages around the one that is being mapped.
+    /// The stack of enclosing messages, to detect recursion.
     open: Vec<usize>,
     budget: Budget,
 }
@@ -176,7 +174,7 @@ impl Mapper<'_> {
         let (schema, shape) = self.item(member)?;
         let is_map = member.is_list && matches!(member.kind, Kind::Message(index) if is_entry(&self.types.messages[index]));
         let is_scalar = !matches!(member.kind, Kind::Message(_));
-        // An entry that lacks its key or its value has the zero, which only proto3 leaves out.
+        // A missing map key or value reads as zero. Only proto3 omits zeros when writing.
         let presence = if owner.is_map_entry && member.presence == Presence::Explicit { Presence::Required } else { member.presence };
         let is_nullable = !member.is_list && (!is_scalar || presence == Presence::Explicit);
         let marks_nulls = self.options.optional_for_nullables || self.options.wrapper_for_nullables;
@@ -224,7 +222,7 @@ fn scalar_schema(scalar: Scalar, narrow: Option<&str>) -> Schema {
     if is_other { Schema::new(ty).with_parameter(TYPE, scalar.name()) } else { Schema::new(ty) }
 }
 
-/// The value may be repeated, because a map of arrays or of maps is written so.
+/// Returns whether this is a map entry. A map of arrays or maps has a repeated value.
 fn is_entry(message: &MessageType) -> bool {
     let [first, second] = &message.members[..] else { return false };
     let (key, value) = if first.position < second.position { (first, second) } else { (second, first) };

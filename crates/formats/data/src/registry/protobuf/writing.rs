@@ -1,4 +1,4 @@
-//! Writes Connect's values as the content of the fields that `ottla_schema` frames.
+//! Encodes Connect values as Protobuf field contents. `ottla_schema` does the framing.
 
 use jiff::ToSpan;
 use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Raw, Scalar, Types, WasGroup, groups};
@@ -9,7 +9,7 @@ use crate::registry::model::{Tell, aligned, misfit, to_bytes, to_integer, to_rea
 use crate::registry::options::Options;
 use crate::{ConnectError, Logical, Result, Schema, Struct, Value};
 
-/// Connect and SQL take every schema from the registry, whose text of a source keeps its groups.
+/// Connect and SQL get all schemas from the registry, which keeps the groups of `.proto` sources.
 const GROUP_ADVICE: &str = "register the text of the original .proto file, and write with that schema";
 
 pub(super) struct Writer<'a> {
@@ -107,9 +107,9 @@ impl Writer<'_> {
         if number >= 0 || !matches!(scalar, Scalar::Uint64 | Scalar::Fixed64) {
             return Ok(number.into());
         }
-        // Nothing tells a number that is negative from one that only became so when it was read.
+        // A truly negative number is indistinguishable from an unsigned one that wrapped on read.
         let text =
-            || format!("{} has no sign, so a negative number is written with 2^64 added; check that it came from such a field", node.field);
+            || format!("{} is unsigned, so a negative number is written with 2^64 added; check that it came from an unsigned field", node.field);
         node.negative_written.call_once(|| (self.tell)(&text()));
         Ok(number.cast_unsigned().into())
     }

@@ -1,4 +1,4 @@
-//! Compiles the patterns of Joda-Time, from which `DateTimeFormatter` descends. They only print.
+//! Compiles Joda-Time patterns (the predecessor of `DateTimeFormatter`), for formatting only.
 
 use super::{DateTimeFormatter, zone_part};
 use crate::time::field::Field;

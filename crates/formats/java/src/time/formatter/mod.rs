@@ -34,7 +34,7 @@ fn section(tokens: &mut dyn Iterator<Item = Token>, depth: usize) -> Result<Vec<
     while let Some(token) = tokens.next() {
         match token {
             Token::Quoted(text) => {
-                // Unlike `SimpleDateFormat`, this makes one quote of four.
+                // Unlike in `SimpleDateFormat`, four quotes produce one quote.
                 let is_enclosed = text.len() > 1 && text.bytes().all(|byte| byte == b'\'');
                 parts.extend(text.chars().skip(is_enclosed.into()).map(Part::Literal));
             }

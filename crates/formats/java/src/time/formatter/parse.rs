@@ -1,5 +1,4 @@
-//! Reads a text by a pattern, in any letter case, and resolves the fields as Java's style `SMART`
-//! does.
+//! Parses a date string, ignoring case, and resolves the fields like Java's `ResolverStyle.SMART`.
 //!
 //! Differs: a short name, such as `Mar`, is also read where the pattern asks for a long one.
 
@@ -12,7 +11,7 @@ use crate::time::part::{Form, Number, Part};
 use crate::time::text::{OffsetForm, leading_digits, take};
 use crate::time::zone::{MAX_OFFSET, ZoneId};
 
-/// What a text has said.
+/// The fields parsed from a date string.
 #[derive(Clone, Default)]
 pub struct Parsed {
     fields: BTreeMap<Field, i64>,
@@ -73,7 +72,7 @@ impl Parsed {
         Some(())
     }
 
-    /// A field that stands twice in a text must have one value.
+    /// Sets a field. Fails if it was already parsed with a different value.
     fn set(&mut self, field: Field, value: i64) -> Option<()> {
         (*self.fields.entry(field).or_insert(value) == value).then_some(())
     }
@@ -86,8 +85,7 @@ impl Parsed {
         self.fields.get(&field).copied()
     }
 
-    /// Differs: Java ignores the year of `YYYY-MM-dd`, and so ksqlDB reads every such date as one
-    /// of 1970.
+    /// Differs: Java ignores the year of `YYYY-MM-dd`, so ksqlDB puts all such dates in 1970.
     fn year(&self) -> Option<i64> {
         let of_era = self.get(Field::YearOfEra).map(|year| if self.get(Field::Era) == Some(0) { 1 - year } else { year });
         self.get(Field::Year).or(of_era).or(self.get(Field::WeekYear))
@@ -103,7 +101,7 @@ impl Parsed {
         let date = Date::new(Calendar::Iso, days);
         let has_own_year = self.get(Field::Year).or(self.get(Field::YearOfEra)).is_some();
         self.cross_check(|field, value| match field {
-            // A day past the end of its month has become the last day.
+            // A day past the end of its month was clamped to the last day.
             Field::Day => date.get(field) == value.min(month_length(date.get(Field::Year), date.get(Field::Month))),
             Field::WeekYear if !has_own_year => true,
             _ => !field.is_of_date() || date.get(field) == value,
@@ -113,7 +111,7 @@ impl Parsed {
 
     fn cross_check(&self, agrees: impl Fn(Field, i64) -> bool) -> Result<(), String> {
         match self.fields.iter().find(|(field, value)| !agrees(**field, **value)) {
-            Some((field, value)) => Err(format!("Conflict found: {field:?} {value} differs from what the other fields tell")),
+            Some((field, value)) => Err(format!("Conflict found: {field:?} {value} differs from the value derived from the other fields")),
             None => Ok(()),
         }
     }
@@ -132,7 +130,6 @@ impl Parsed {
         self.year().and_then(in_year).or_else(by_julian_day).or_else(by_week_year)
     }
 
-    /// Returns whether the fields tell the hour of the day.
     pub fn has_hour(&self) -> bool {
         let has = |field| self.fields.contains_key(&field);
         [Field::Hour, Field::ClockHour, Field::MilliOfDay, Field::NanoOfDay].into_iter().any(has)
@@ -143,7 +140,7 @@ impl Parsed {
     pub fn time(&self) -> Result<i64, String> {
         let get = |field| self.get(field);
         let or_zero = |field| get(field).unwrap_or(0);
-        // AM or PM alone stands for the middle of its half.
+        // AM or PM alone means 06:00 or 18:00.
         let is_half_day_alone = self.fields.keys().filter(|field| !field.is_of_date()).eq(&[Field::HalfDay]);
         let in_half_day = if is_half_day_alone { 6 } else { get(Field::HourOfHalfDay).unwrap_or(or_zero(Field::ClockHourOfHalfDay) % 12) };
         let hour = get(Field::Hour).or(get(Field::ClockHour).map(|hour| hour % 24)).unwrap_or(or_zero(Field::HalfDay) * 12 + in_half_day);
@@ -160,8 +157,7 @@ impl Parsed {
         Ok(nanos / 1_000_000)
     }
 
-    /// Returns the milliseconds since 1970. As in ksqlDB, what the text leaves out is that of
-    /// 1970-01-01T00:00 in `zone`.
+    /// Returns epoch milliseconds. As in ksqlDB, fields default to 1970-01-01T00:00 in `zone`.
     pub fn instant(&self, zone: &ZoneId) -> Result<i64, String> {
         let (days, time) = match self.date()? {
             Some(days) => (days, self.time()?),
@@ -194,7 +190,7 @@ impl Parsed {
         match self.get(Field::Weekday).filter(|_| self.fields.keys().filter(|field| field.is_of_date()).count() == 1) {
             // A weekday alone moves the date within its week, which begins on Monday.
             Some(weekday) => Ok(last_sunday(days - 1) + 1 + (weekday + 5) % 7),
-            None => Err("The pattern has a weekday, but does not tell which day it is: add d".to_owned()),
+            None => Err("The pattern has a weekday, but no day of the month: add d".to_owned()),
         }
     }
 }
@@ -202,7 +198,7 @@ impl Parsed {
 fn read_number(number: &Number, following: &[Part], rest: &mut &str) -> Option<i64> {
     let is_negative = matches!(number.form, Form::Signed | Form::Year) && take(rest, "-").is_some();
     let has_plus = !is_negative && number.form == Form::Year && take(rest, "+").is_some();
-    // Numbers of a fixed width that follow directly keep their digits, as in `yyyyMMdd`.
+    // Reserve digits for the fixed-width numbers that follow directly, as in `yyyyMMdd`.
     let fixed = |part: &Part| if let Part::Number(next) = part { (next.least == next.most).then_some(next.least) } else { None };
     let reserved: usize = following.iter().map_while(fixed).sum();
     let available = leading_digits(rest);
@@ -233,7 +229,7 @@ fn read_zone(rest: &mut &str, by_name: bool) -> Option<ZoneId> {
     let word = rest.bytes().take(40).take_while(|byte| byte.is_ascii_alphanumeric() || b"/_+-".contains(byte)).count();
     let region = (1..=word).rev().find_map(|length| Some((ZoneId::of(&rest[..length]).ok()?, length)));
     let named = if by_name { ZoneId::named(rest) } else { None };
-    // Of two of one length the name wins.
+    // The longer match wins. In a tie, the zone name beats the region id.
     let (zone, length) = region.into_iter().chain(named).max_by_key(|(_, length)| *length)?;
     *rest = &rest[length..];
     Some(zone)

@@ -1,5 +1,4 @@
-//! Compiles the patterns of Java's `SimpleDateFormat`, and prints by them. Its calendar is Julian
-//! before 15 October 1582.
+//! Java's `SimpleDateFormat` patterns. The calendar is Julian before 15 October 1582.
 //!
 //! Differs: before Christ, Java's week year can be one less than ours in a year's last days.
 

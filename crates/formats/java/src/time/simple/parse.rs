@@ -1,5 +1,4 @@
-//! Reads a text by a pattern of `SimpleDateFormat`, and resolves its fields as a lenient
-//! `GregorianCalendar` does.
+//! Parses with a `SimpleDateFormat` and resolves the fields like a lenient `GregorianCalendar`.
 
 use super::{ISO_8601, RFC_822, SimpleDateFormat};
 use crate::string::digit;
@@ -24,7 +23,7 @@ impl SimpleDateFormat {
                 Part::Name(field, _) => fields.set(field, field.read_name(&mut rest, Style::Long)?),
                 Part::Offset { form, zero: "Z" } => fields.offset = read_iso_zone(&mut rest, form)?,
                 Part::Number(Number { field, least: width, .. }) => {
-                    // Only its width can end a number that another number follows directly.
+                    // A number that is directly followed by another is delimited only by its width.
                     let is_adjacent = matches!(self.0.get(index + 1), Some(Part::Number(..)));
                     let (mut value, length) = read_number(&mut rest, is_adjacent.then_some(width))?;
                     if matches!(field, Field::YearOfEra | Field::WeekYear) && width <= 2 && length == Some(2) {
@@ -34,7 +33,7 @@ impl SimpleDateFormat {
                     }
                     fields.set(field, value);
                 }
-                // Only `z` and `Z` are left, which read the same texts.
+                // The remaining letters, `z` and `Z`, parse identically.
                 _ => fields.offset = read_zone(&mut rest)?,
             }
         }
@@ -50,11 +49,11 @@ fn century_start() -> (i64, i64) {
     (year - 80, epoch_day(year - 80, month, day) * DAY_MS + now % DAY_MS)
 }
 
-/// What a text has said. Where its fields disagree, the later ones count.
+/// The parsed fields. If they conflict, later fields take precedence.
 #[derive(Default)]
 struct Fields {
     values: [i64; Field::COUNT],
-    /// The place of each field in the text. It is 0 for a missing one.
+    /// The position of each field in the input, or 0 if it is missing.
     places: [usize; Field::COUNT],
     count: usize,
     /// In seconds.
@@ -80,7 +79,7 @@ impl Fields {
         self.places[field as usize]
     }
 
-    /// Returns the place of two fields that count only together.
+    /// Returns the combined position of two fields that apply only if both are present.
     fn place_of_both(&self, one: Field, other: Field) -> usize {
         let (one, other) = (self.place(one), self.place(other));
         if one.min(other) == 0 { 0 } else { one.max(other) }
@@ -102,8 +101,7 @@ impl Fields {
         days.checked_mul(DAY_MS)?.checked_add(time - self.offset * 1000)
     }
 
-    /// Differs: a week year before Christ, of which Java loses the era, is refused. So is a weekday
-    /// that is out of range.
+    /// Differs: rejects an out-of-range weekday, and a BC week year, whose era Java loses.
     fn week_date(&self, added_years: i64) -> Option<i64> {
         let calendar = Calendar::Historical;
         let days = self.in_week(calendar.first_week(self.or(Field::WeekYear, 0) + added_years), Field::WeekOfYear);
@@ -111,7 +109,7 @@ impl Fields {
         (!is_before_christ && Field::Weekday.range().contains(&self.or(Field::Weekday, 1))).then_some(days)
     }
 
-    /// `carried` are the days by which the time of day goes beyond its range.
+    /// Returns the date. `carried` is the number of days by which the time of day overflows.
     fn date(&self, added_years: i64, carried: i64) -> i64 {
         let year = self.or(Field::YearOfEra, 1970) + added_years;
         let year = if self.or(Field::Era, 1) == 0 { 1 - year } else { year };
@@ -129,7 +127,7 @@ impl Fields {
                 first + (last_sunday(first) + self.or(Field::Weekday, 1) - 1 - first).rem_euclid(7)
             }
         };
-        // What is counted from the start of 1582 is counted from a Julian day.
+        // Days and weeks of the year 1582 are counted from the Julian 1 January.
         let first_gregorian_year = if matches!(deciding, Field::DayOfYear | Field::WeekOfYear) { 1583 } else { 1582 };
         let gregorian = days_in(Calendar::Iso);
         if year >= first_gregorian_year && gregorian + carried >= CUTOVER { gregorian } else { days_in(Calendar::Julian) }
@@ -139,8 +137,7 @@ impl Fields {
         first_sunday + (self.or(week, 1) - 1) * 7 + (self.or(Field::Weekday, 1) - 1).rem_euclid(7)
     }
 
-    /// Returns the field that tells the day. A week without its weekday counts only if nothing else
-    /// does.
+    /// Returns the field that determines the day. A week without a weekday is the last resort.
     fn deciding(&self) -> Field {
         let weeks = [Field::AlignedWeek, Field::WeekOfMonth, Field::WeekOfYear];
         let week = weeks.into_iter().filter(|week| self.place(*week) > 0).max_by_key(|week| self.place(*week));

@@ -1,4 +1,4 @@
-//! Whether a reader reads a writer.
+//! Tests of Avro compatibility checks.
 
 use super::{doubling, record, schema};
 use crate::compatibility::Policy;

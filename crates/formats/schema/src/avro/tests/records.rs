@@ -1,4 +1,4 @@
-//! Records between binary and JSON.
+//! Tests of record conversion between binary and JSON.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! A writer's records as those of a reader.
+//! Tests of schema resolution from a writer's schema to a reader's.
 
 use std::sync::Arc;
 

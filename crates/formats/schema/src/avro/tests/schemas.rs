@@ -1,4 +1,4 @@
-//! Which texts are accepted, and how they are printed.
+//! Tests of schema parsing and printing.
 
 use proptest::prelude::*;
 

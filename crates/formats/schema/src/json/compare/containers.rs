@@ -1,4 +1,4 @@
-//! Compares objects and arrays: what they list, and what they allow beyond that.
+//! Compares object and array schemas: their declared and additional properties and items.
 
 use fancy_regex::{Expr, RegexBuilder};
 use indexmap::IndexMap;
@@ -17,16 +17,17 @@ use crate::model::SchemaError;
 const COMPILE_STEPS: usize = 1_000;
 const MATCH_STEPS: usize = 100;
 
-/// The changes around what an object or an array does not list.
+/// The keywords and change kinds for additional properties or additional items.
 struct Content {
     additional: &'static str,
     unevaluated: &'static str,
     /// For each of the two keywords: allowed, forbidden, narrowed and extended.
     additional_kinds: [&'static str; 4],
     unevaluated_kinds: [&'static str; 4],
-    /// From an open schema, covered, not covered, `false` from a closed schema, anything else.
+    /// The kinds of removal: from an open schema, covered, not covered, `false` from a closed,
+    /// other.
     removed: [&'static str; 5],
-    /// As `{}` to an open schema, covered, not covered.
+    /// The kinds of addition: `{}` to an open schema, covered, not covered.
     added: [&'static str; 3],
 }
 
@@ -98,8 +99,7 @@ impl<'a> Comparison<'a> {
         self.unlisted(out, old, new, &PROPERTIES)
     }
 
-    /// Returns the names of both maps in the order of a Java `HashSet`, which is that of the
-    /// registry's messages.
+    /// Returns the keys of both maps in Java `HashSet` order, as in the registry's messages.
     fn names<T>(&mut self, old: &'a IndexMap<String, T>, new: Option<&'a IndexMap<String, T>>) -> Result<Vec<&'a str>, SchemaError> {
         let added = new.into_iter().flat_map(IndexMap::keys).filter(|name| !old.contains_key(*name));
         let mut names: Vec<&str> = old.keys().chain(added).map(String::as_str).collect();
@@ -127,8 +127,8 @@ impl<'a> Comparison<'a> {
         self.unlisted(out, old, new, &ITEMS)
     }
 
-    /// Returns what `rules` say of the property or item at `step`, which they do not list. For the
-    /// registry, any `patternProperties` close an object to the names that they do not match.
+    /// Returns the rule for the undeclared property or item at `step`. For the registry, any
+    /// `patternProperties` forbid the names that they do not match.
     fn rule_for(&mut self, graph: &Graph, rules: &'a Rules, step: Step<'_>) -> Result<Additional, SchemaError> {
         for (pattern, schema) in &rules.pattern_properties {
             if let Step::Name(_, name) = step

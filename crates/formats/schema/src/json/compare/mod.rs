@@ -19,7 +19,6 @@ use crate::json::report::{Change, Finding, Harm, Outcome, Report, Step};
 use crate::limits;
 use crate::model::SchemaError;
 
-/// An index into the outcomes.
 type OutcomeId = usize;
 const NO_DIFFERENCE: OutcomeId = 0;
 
@@ -53,7 +52,7 @@ pub(super) fn compare<'a>(old: &'a Graph, new: &'a Graph, policy: Policy) -> Res
     }
 }
 
-/// Whether the two schemas have changed roles, as they do below a `not`, and a node of each.
+/// Whether old and new are swapped (as under `not`), and a node of each schema.
 type Pair = (bool, NodeId, NodeId);
 
 struct Comparison<'a> {
@@ -64,7 +63,7 @@ struct Comparison<'a> {
     outcomes: Vec<Outcome<'a>>,
     /// The pairs of this round. One that is still being compared has no outcome yet.
     known: HashMap<Pair, Option<OutcomeId>>,
-    /// The pairs that earlier rounds found broken.
+    /// The pairs that earlier rounds found incompatible.
     broken: HashMap<Pair, OutcomeId>,
     postponed: Vec<Pair>,
     has_assumed: bool,
@@ -157,7 +156,7 @@ impl<'a> Comparison<'a> {
         Ok(self.outcomes.len() - 1)
     }
 
-    /// Returns whether just one side is a combination, and a member of it settles the matter.
+    /// Returns whether only one side is a combination and one of its members decides the result.
     fn wrapped(&mut self, out: &mut Outcome<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
         let (combination, is_new, kind) = match (&self.old.nodes[old].shape, &self.new.nodes[new].shape) {
             (Shape::Combined(_), Shape::Combined(_)) => return Ok(false),
@@ -256,9 +255,8 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// Gives as many old members as possible a compatible new member of their own, and returns
-    /// their indexes with their differences. It compares two members only when the search for an
-    /// augmenting path needs it and tries unchanged members first, so the usual cost is linear.
+    /// Finds a maximum bipartite matching of old members to compatible new ones, with differences.
+    /// It compares lazily and tries unchanged members first, so the usual cost is linear.
     fn match_members(&mut self, old: &'a Combination, new: &'a Combination) -> Result<Vec<(usize, OutcomeId)>, SchemaError> {
         let count = new.members.len();
         self.spend((old.members.len() + count) / 32)?;

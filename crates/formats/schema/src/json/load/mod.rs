@@ -56,7 +56,7 @@ pub(super) fn typed_keyword(name: &str, draft: Draft) -> Option<(&'static str, T
 pub(super) fn load(documents: &Documents<'_>) -> Result<Graph, SchemaError> {
     let mut loader = Loader::new(documents);
     let root = loader.schema(documents.root)?;
-    // References wait here, so that a long chain of them needs no stack.
+    // References are queued, so that a long chain does not overflow the stack.
     while let Some((id, schema, place)) = loader.waiting.pop() {
         loader.place = place;
         loader.nodes[id] = loader.node(schema)?;
@@ -64,17 +64,16 @@ pub(super) fn load(documents: &Documents<'_>) -> Result<Graph, SchemaError> {
     Ok(Graph { nodes: loader.nodes, root })
 }
 
-/// Returns the things that a subschema says. Several of them make an implied `allOf`.
+/// Splits a subschema into its constraints. Several of them form an implicit `allOf`.
 pub(super) fn parts<'a>(documents: &'a Documents<'a>, schema: &'a Json) -> Result<Vec<Part<'a>>, SchemaError> {
     schema.members().map_or(Ok(Vec::new()), |members| Loader::new(documents).parts(schema, members, documents.draft(schema)))
 }
 
-/// One of the things that a subschema says.
+/// One constraint of a subschema.
 #[derive(Clone)]
 pub(super) enum Part<'a> {
     /// A type with the keywords that apply to it.
     Typed(Typed<'a>),
-    /// A list of types.
     Types(Vec<Typed<'a>>),
     Keyword(&'a str, &'a Json),
 }
@@ -92,7 +91,7 @@ struct Loader<'a> {
     /// The node of each subschema that is referred to, by its address.
     targets: HashMap<usize, NodeId>,
     waiting: Vec<(NodeId, &'a Json, Vec<&'a str>)>,
-    /// The size of those subschemas. One that stands inside another is read, and counts, twice.
+    /// The total size of the referenced subschemas. Nested ones are read and counted twice.
     target_bytes: usize,
     /// The fingerprints of arrays and objects, by their addresses.
     fingerprints: HashMap<usize, u64>,
@@ -275,7 +274,7 @@ impl<'a> Loader<'a> {
         if draft == Draft::Modern { self.modern_parts(schema, members) } else { self.classic_parts(members, draft) }
     }
 
-    /// Up to draft 7, a `$ref` hides its neighbours, and a keyword goes to every type it fits.
+    /// Up to draft 7, a `$ref` overrides its siblings, and a keyword applies to all matching types.
     fn classic_parts(&mut self, members: &'a Members, draft: Draft) -> Result<Vec<Part<'a>>, SchemaError> {
         let part = |keyword: &'static str| members.get(keyword).map(|value| Part::Keyword(keyword, value));
         if let Some(reference) = part("$ref") {
@@ -297,8 +296,8 @@ impl<'a> Loader<'a> {
         Ok(parts)
     }
 
-    /// In the modern drafts the order counts: a keyword goes to a type of a list only while the
-    /// subschema has said nothing else. Outside dependencies, the order is that of a Java map.
+    /// Since draft 2019-09, order matters: a keyword attaches to a type in a type list only if no
+    /// other constraint came first. Except in dependencies, the order is that of a Java map.
     fn modern_parts(&mut self, schema: &Json, members: &'a Members) -> Result<Vec<Part<'a>>, SchemaError> {
         const LAST: [&str; 4] = ["properties", "patternProperties", "unevaluatedItems", "unevaluatedProperties"];
         let mut names: Vec<&str> = members.keys().collect();
@@ -398,7 +397,7 @@ impl<'a> Loader<'a> {
         Ok(Shape::Combined(Combination { criterion, is_single: all.len() == 1, members: all.into_iter().collect(), is_implied: false }))
     }
 
-    /// Returns what tells a member of a combination from the others in the modern drafts.
+    /// Returns the hash that identifies a combination's member in draft 2019-09 and later.
     fn modern_fingerprint(&mut self, member: &Json, id: NodeId) -> u64 {
         let Some(members) = member.members() else { return member.fingerprint(&mut self.fingerprints) };
         let is_ignored =

@@ -1,8 +1,9 @@
 //! Finds and edits the tags of a JSON Schema.
 //!
-//! A path names each step from the root, as in `object.lines.array.oneof.1.object.price`. Confluent's
-//! registry lists tags by the paths of its model, which `view` rebuilds, but edits by paths that
-//! follow the text. They differ where a subschema says several things, and an edit here takes both.
+//! A path names each step from the root, as in `object.lines.array.oneof.1.object.price`.
+//! Confluent's registry lists tags by the paths of its model, which `view` rebuilds, but edits by
+//! paths that follow the text. They differ where a subschema has several constraints. Edits here
+//! accept both.
 
 mod view;
 
@@ -37,7 +38,7 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Outcome {
     .subschema(&root, false)
 }
 
-/// Notes the addresses of the values that have tags anywhere in them. Returns whether this one has.
+/// Collects the addresses of the values that contain tags. Returns whether `json` does.
 fn note_holders(json: &Json, holders: &mut HashSet<usize>) -> bool {
     let holding = match json {
         Json::Array(items) => items.iter().filter(|item| note_holders(item, holders)).count(),
@@ -92,7 +93,7 @@ struct Walk<'a, 'w> {
     viewer: &'w Viewer<'a>,
     /// The steps so far, each with a dot after it.
     path: String,
-    /// Whether anything of interest lies in a subschema, whose paths start with the text.
+    /// Decides whether to descend into a subschema, given its path prefix.
     enters: &'w dyn Fn(&str, &Json) -> bool,
     meets: &'w mut dyn FnMut(Entity, &str, &'a Json) -> Outcome,
 }
@@ -112,7 +113,7 @@ impl<'a> Walk<'a, '_> {
         (self.meets)(entity, &self.path[..self.path.len() - 1], json)
     }
 
-    /// The tags of a property's own subschema are the field's, and so not also a record's.
+    /// Visits a subschema. Tags directly on a property belong to the field, not to a record.
     fn subschema(&mut self, json: &'a Json, is_field: bool) -> Outcome {
         if !(self.enters)(&self.path, json) {
             return Ok(());
@@ -196,7 +197,7 @@ fn follow_text<'a>(viewer: &Viewer<'a>, mut json: &'a Json, edit: &Edit<'_>) -> 
     Ok(None)
 }
 
-/// A name may have dots, so this takes the fewest words that name a member.
+/// Names may contain dots, so this finds the shortest run of segments that names a member.
 fn named_member<'a, 'p>(viewer: &Viewer<'a>, members: &'a Json, words: impl Iterator<Item = &'p str>) -> Outcome<Option<&'a Json>> {
     let mut name = String::new();
     for word in words {

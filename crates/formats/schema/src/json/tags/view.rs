@@ -17,12 +17,12 @@ pub(super) const BRANCHES: [&str; 3] = ["if", "then", "else"];
 
 /// The bytes of a path or a name that count as one step.
 const STEP_BYTES: usize = 256;
-/// How many references in a row the order follows. They can form cycles.
+/// The maximum length of a `$ref` chain followed when sorting. References can form cycles.
 const REFERENCES: usize = 2;
 
 type Outcome<T> = Result<T, SchemaError>;
 
-/// A subschema, or some of the things that it says.
+/// A subschema, or a subset of its constraints.
 #[derive(Clone)]
 pub(super) struct View<'a> {
     pub(super) json: &'a Json,
@@ -48,7 +48,7 @@ pub(super) enum Shape<'a> {
     Plain(&'static str),
 }
 
-/// The place of a member in its combination. The fields are in the order in which they count.
+/// The sort key of a combination's member. The fields are in order of precedence.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank<'a> {
     kind: &'static str,
@@ -114,7 +114,7 @@ impl<'a> Viewer<'a> {
         })
     }
 
-    /// Returns the members of a combination in the order of their numbers.
+    /// Sorts a combination's members in the order in which Confluent numbers them.
     pub(super) fn sorted(&self, members: Vec<View<'a>>) -> Outcome<Vec<View<'a>>> {
         let mut ranked =
             members.into_iter().map(|member| Ok((self.rank(member.clone(), REFERENCES)?, member))).collect::<Outcome<Vec<_>>>()?;

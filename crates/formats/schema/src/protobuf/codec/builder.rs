@@ -1,8 +1,7 @@
 //! Makes the [`Types`] of a schema.
 //!
-//! A registry accepts more than a compiler. What would make a record ambiguous is refused here, such
-//! as a number that two fields have. Types without their import, and the same constant in two enums
-//! of one scope, do no harm and pass.
+//! A registry accepts more than `protoc`. Only what makes records ambiguous is rejected here, such
+//! as duplicate field numbers. Missing imports and constants shared by sibling enums are allowed.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::mem::take;
@@ -19,7 +18,7 @@ use crate::protobuf::names::{Definition, Names, Scope};
 use crate::protobuf::tree::{Enum, Field, Group, Label, MAX_NUMBER, Message, Type, Value, camel_case};
 use crate::protobuf::wire::Raw;
 
-/// The bytes of a default, which JSON can repeat for every two bytes of a record.
+/// The maximum size of a default, which the JSON can repeat for every two bytes of a record.
 const DEFAULT_BYTES: usize = 4_096;
 
 type Built<T = ()> = Result<T, SchemaError>;
@@ -34,8 +33,7 @@ pub(super) fn build(names: &Names<'_>, as_java: bool) -> Built<Types> {
     Ok(builder.finish())
 }
 
-/// Returns one message, which comes first, and the types that it uses. A fault in another type does
-/// not matter to its records.
+/// Builds the root message (at index 0) and the types it uses. Errors in other types are ignored.
 pub(in crate::protobuf) fn reachable_types(names: &Names<'_>, root: Scope) -> Built<Types> {
     let mut builder = Builder::new(names, Purpose::Values);
     builder.declare(root)?;
@@ -47,21 +45,20 @@ fn invalid(reason: String) -> SchemaError {
     SchemaError::Invalid(format!("the schema describes no valid messages: {reason}").replace(char::is_control, " "))
 }
 
-/// What records are converted to.
 #[derive(Clone, Copy, PartialEq)]
 enum Purpose {
     JavaJson,
     PlainJson,
-    /// Values that have neither the names of JSON nor stated defaults.
+    /// Connect values, which use neither JSON names nor declared defaults.
     Values,
 }
 
-/// Where fields are declared.
+/// The context in which fields are declared.
 #[derive(Clone, Copy)]
 struct Place {
-    /// The index of their message.
+    /// The index of the containing message.
     owner: usize,
-    /// Where the search for their types starts.
+    /// The scope in which field types are resolved.
     scope: Scope,
     features: Features,
     oneof: Option<usize>,
@@ -284,7 +281,7 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// Sorts the fields of a message, and refuses two that records or their JSON could not tell apart.
+/// Sorts a message's fields, and rejects duplicate numbers and names.
 fn check_members(message: &mut MessageType, purpose: Purpose, is_type: impl Fn(&str) -> bool) -> Built {
     let MessageType { full_name, members, oneofs, .. } = message;
     members.shared_sort_by_key(|member| member.number);
@@ -307,7 +304,7 @@ fn check_members(message: &mut MessageType, purpose: Purpose, is_type: impl Fn(&
     }
 }
 
-/// `id` and `id_` have the same name in JSON, which only a compiler refuses. Each keeps its own.
+/// Resolves JSON name clashes such as `id` and `id_` by using the declared names.
 fn separate_json_names(members: &mut [Member]) {
     let mut counts = HashMap::<String, usize>::new();
     for member in &*members {
@@ -321,7 +318,7 @@ fn separate_json_names(members: &mut [Member]) {
 fn index_members(message: &mut MessageType) {
     let mut members = take(&mut message.members);
     members.shared_sort_by_key(|member| member.number);
-    // A name of JSON wins over another field's declared name.
+    // A JSON name takes precedence over another field's declared name.
     message.by_key.extend(members.iter().map(|member| member.name.clone()).zip(0..));
     message.by_key.extend(members.iter().map(|member| member.json_name.clone()).zip(0..));
     for (index, member) in members.iter().enumerate() {

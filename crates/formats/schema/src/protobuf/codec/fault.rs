@@ -1,4 +1,4 @@
-//! The faults that only records of Protobuf have, and the text of their place.
+//! Protobuf-specific record errors, and the formatting of their field paths.
 
 use crate::fault::Fault;
 use crate::limits::DEPTH;
@@ -20,7 +20,7 @@ impl Fault {
 
 impl From<Malformed> for Fault {
     fn from(reason: Malformed) -> Fault {
-        Fault::new(format!("the bytes are no Protobuf message: {reason}"))
+        Fault::new(format!("the bytes are not a Protobuf message: {reason}"))
     }
 }
 

@@ -1,5 +1,4 @@
-//! Writes the record that a JSON text describes. Fields go out in the order of their numbers, as
-//! with other writers, so that equal keys have equal bytes.
+//! Encodes JSON as Protobuf in field number order, like other writers, so that key bytes match.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::collections::HashMap;
@@ -23,7 +22,7 @@ pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut 
     let quoted;
     let json = match read(json, DIALECT) {
         Ok(json) => json,
-        // Messages have the lower limit, so that is the one to name.
+        // Report the message depth limit, which is lower than the JSON one.
         Err(error) if error.is_too_deep => return check_depth(DIALECT.max_depth),
         Err(error) => {
             quoted = with_double_quotes(json);
@@ -97,7 +96,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns whether `null` is a value of a type. For all others it means that a field is not set.
+    /// Returns whether `null` is a value of this type, instead of meaning an unset field.
     fn takes_null(&self, kind: Kind) -> bool {
         match kind {
             Kind::Scalar(_) => false,
@@ -151,7 +150,7 @@ impl Writer<'_> {
         text.and_then(|text| self.text(kind, text)).ok_or_else(|| json.unlike(&self.expected(kind)))
     }
 
-    /// Writes the value for which a text stands, if there is one of this type.
+    /// Parses a string as this type and writes it. Returns `None` if it is invalid.
     fn text(&mut self, kind: Kind, text: &str) -> Option<()> {
         let is_named = matches!(text, "NaN" | "Infinity" | "-Infinity");
         let bytes;
@@ -200,7 +199,7 @@ impl Writer<'_> {
     fn time(&mut self, message: &MessageType, json: Json<'_>) -> Fit {
         let text = json.text().ok_or_else(|| json.unlike("a string"))?;
         let (seconds, nanos) = if message.well_known == Some(WellKnown::Timestamp) {
-            // Without an offset the time could be anybody's.
+            // Without a UTC offset, the time is ambiguous.
             let has_offset = text.split_once('T').is_some_and(|(_, clock)| clock.contains(['Z', '+', '-']));
             let time = text.parse::<Timestamp>().ok().filter(|_| has_offset);
             let time = check_timestamp(time.ok_or_else(|| json.unlike("a time such as \"2024-05-01T12:00:00Z\""))?)?;

@@ -12,11 +12,11 @@ use crate::excerpt::excerpt;
 use crate::protobuf::names::{Names, Scope};
 use crate::protobuf::tree::Field;
 
-/// What the user of a tool can do.
+/// The hint for CLI users.
 pub(super) const ADVICE: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
 
 impl WasGroup {
-    /// Judges a message field of proto2 that is declared in `scope`.
+    /// Estimates whether a proto2 message field declared in `scope` was originally a group.
     pub(super) fn of(field: &Field, scope: Scope, names: &Names<'_>) -> WasGroup {
         // A compiler writes every type with its full name.
         let Some(full_name) = field.kind.name().filter(|name| name.starts_with('.')) else { return WasGroup::No };
@@ -35,7 +35,6 @@ pub fn refusal(advice: &str) -> String {
     format!("the field looks like a group, which a registry's text does not mark, so readers would lose it; {advice}")
 }
 
-/// Returns the warning about fields that were possibly groups.
 pub fn warning(fields: &str, advice: &str) -> String {
     format!("a registry's text does not mark groups; if the source declares {fields} with 'group', readers lose that, so {advice}")
 }

@@ -1,5 +1,4 @@
-//! The JSON of a record, as Protobuf's mapping sees it. Numbers stay text, so that all 64 bits
-//! are exact.
+//! JSON input for the Protobuf codec. Numbers stay strings, so that 64-bit values are exact.
 
 use ottla_java::decimal;
 use ottla_java::json::{self, Dialect};

@@ -51,7 +51,7 @@ struct Indexed {
 impl ProtobufCodec {
     pub(super) fn new(file: &File, names: &Names<'_>, options: &CodecOptions) -> Result<ProtobufCodec, SchemaError> {
         let style = to_json::Style {
-            // JSON with both names is made for comparing records, which invented values would spoil.
+            // JSON with both names is used to compare records, so it must not add defaults.
             as_java: !options.plain_json && !options.both_field_names,
             preserve_field_names: options.preserve_field_names,
             both_field_names: options.both_field_names,
@@ -129,7 +129,7 @@ fn index(types: &Types, prefix: &str, messages: &[Message]) -> Result<Vec<Indexe
     for Message { name, messages: nested, .. } in messages {
         let name = format!("{prefix}{name}");
         let message =
-            *types.by_name.get(&name).ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid name of a message")))?;
+            *types.by_name.get(&name).ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid message name")))?;
         indexed.push(Indexed { message, nested: index(types, &format!("{name}."), nested)? });
     }
     Ok(indexed)

@@ -14,13 +14,13 @@ use super::types::{Member, MessageType};
 use crate::fault::Fault;
 use crate::protobuf::wire::Raw;
 
-/// Neighbouring occurrences: those of one field, or of all fields of a message.
+/// A range of adjacent occurrences: those of one field, or of all fields of a message.
 pub type Run = Range<usize>;
 
 /// A stack of values, each with the index of its field in its message.
 pub struct Occurrences<'a> {
     stack: Vec<(usize, Raw<'a>)>,
-    /// How many values belonged to no field.
+    /// The number of unknown field values.
     pub unknown: usize,
     /// Whether a value stays although a later field of its oneof has replaced it.
     pub(super) keeps_replaced: bool,
@@ -33,15 +33,14 @@ impl Default for Occurrences<'_> {
 }
 
 impl<'a> Occurrences<'a> {
-    /// Adds a message that is not a field of another one.
+    /// Pushes a top-level message.
     #[inline]
     pub fn push(&mut self, bytes: &'a [u8]) -> Run {
         self.stack.push((0, Raw::Sized(bytes)));
         self.stack.len() - 1..self.stack.len()
     }
 
-    /// Adds the fields of a message in the order of their numbers. A message that occurs several
-    /// times is the sum of these `parts`.
+    /// Pushes a message's fields in field number order, merging its repeated occurrences `parts`.
     pub fn open(&mut self, message: &MessageType, parts: Run) -> Fit<Run> {
         let (start, mut in_oneofs) = (self.stack.len(), 0_usize);
         for part in parts {
@@ -75,14 +74,13 @@ impl<'a> Occurrences<'a> {
         fields.retain(|&(index, _)| {
             let Some(oneof) = message.members[index].oneof else { return true };
             let winner = winners.entry(oneof).or_insert(Some(index));
-            // What the winner had before another field came between is lost too.
+            // The last field also loses its values from before another oneof field was set.
             *winner = winner.filter(|winner| *winner == index);
             winner.is_some()
         });
         self.stack.extend(fields.into_iter().rev());
     }
 
-    /// Refuses a message that lacks a required field.
     #[inline]
     pub fn check_required(&self, message: &MessageType, fields: &Run) -> Fit {
         let mut required = message.required.iter().map(|index| &message.members[*index]);
@@ -109,7 +107,7 @@ impl<'a> Occurrences<'a> {
         Some((index, self.take_field(fields, index)))
     }
 
-    /// Takes the occurrences of the field with this index from the front of those of a message.
+    /// Removes and returns the occurrences of field `index` from the front of `fields`.
     #[inline]
     pub fn take_field(&self, fields: &mut Run, index: usize) -> Run {
         let start = fields.start;

@@ -29,7 +29,6 @@ pub enum Scalar {
     Sint64,
 }
 
-/// The value of a scalar.
 pub enum Plain<'a> {
     Bool(bool),
     /// An integer of 32 bits, with or without a sign.

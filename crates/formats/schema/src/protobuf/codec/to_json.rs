@@ -1,5 +1,4 @@
-//! Prints a record as one line of JSON, straight from its bytes. Fields come in the order of their
-//! numbers.
+//! Prints a Protobuf record directly from its bytes as one line of JSON, in field number order.
 
 use ottla_wire::internal::java::number;
 use prost_reflect::prost_types::{Duration, Timestamp};
@@ -14,15 +13,14 @@ use crate::protobuf::features::Presence;
 use crate::protobuf::tree::camel_case;
 use crate::protobuf::wire::Raw;
 
-/// The bytes of one record's JSON. Two bytes of a record can stand for thousands of defaults.
+/// The maximum size of a record's JSON. Two input bytes can expand to thousands of defaults.
 const JSON_BYTES: usize = 256 << 20;
-/// Longer JSON is measured before it is kept, so that a refusal costs no more memory than this.
+/// Longer JSON is first measured in a dry run, so that a rejected record uses at most this memory.
 const UNMEASURED_BYTES: usize = 16 << 20;
 
 #[derive(Clone, Copy)]
 pub(super) struct Style {
-    /// Whether the text is that of Java's printer, which escapes what is special in HTML and
-    /// refuses an `Any` of an unknown type.
+    /// Whether to act like Java: escape HTML characters, and reject an `Any` of unknown type.
     pub(super) as_java: bool,
     pub(super) preserve_field_names: bool,
     pub(super) both_field_names: bool,
@@ -31,7 +29,7 @@ pub(super) struct Style {
     pub(super) marks_bytes: bool,
 }
 
-/// Returns how many fields of the record the JSON lacks, because the schema does not have them.
+/// Prints a record, and returns the number of unknown fields that were skipped.
 pub(super) fn write(types: &Types, message: &MessageType, bytes: &[u8], style: Style, out: &mut Vec<u8>) -> Fit<usize> {
     let start = out.len();
     let print = |out: &mut Vec<u8>, kept_bytes: usize| {
@@ -50,7 +48,7 @@ pub(super) fn write(types: &Types, message: &MessageType, bytes: &[u8], style: S
     Ok(unknown_fields)
 }
 
-/// Returns what stands before the value of a field. It is the same in every record.
+/// Returns the `"name":` prefix of a field, which is the same in every record.
 pub(super) fn key(member: &Member, style: Style) -> Vec<u8> {
     let mut key = Vec::new();
     if style.both_field_names {
@@ -73,7 +71,7 @@ fn string(text: &str, style: Style, out: &mut Vec<u8>) {
         done = at + found.len();
         let start = out.len();
         found.encode_utf16().for_each(|unit| ottla_java::json::escape(out, unit));
-        // Unlike Jackson's, Gson's hexadecimal digits are small letters.
+        // Gson uses lowercase hex digits, unlike Jackson.
         out[start..].make_ascii_lowercase();
     }
     out.extend_from_slice(&text.as_bytes()[done..]);

@@ -1,5 +1,4 @@
-//! The types of a schema as records need them: every name is resolved, every feature is applied,
-//! and groups and extensions are fields like the others.
+//! Resolved Protobuf types, with features applied and groups and extensions as ordinary fields.
 
 use std::collections::HashMap;
 
@@ -48,7 +47,7 @@ pub struct MessageType {
     pub is_map_entry: bool,
     /// The fields in the order of their numbers. The collections below hold indexes into them.
     pub members: Vec<Member>,
-    /// Each field under both of its names.
+    /// Maps each field's JSON name and declared name to its index.
     pub(super) by_key: HashMap<String, usize>,
     pub oneofs: Vec<String>,
     pub(super) required: Vec<usize>,
@@ -71,7 +70,7 @@ impl MessageType {
         self.index_of(number).map(|index| &self.members[index]).ok_or_else(|| self.redefined())
     }
 
-    /// Returns such a field if it has the type that Protobuf gives it.
+    /// Like `standard`, but also checks the field's type.
     pub fn standard_scalar(&self, number: u32, scalar: Scalar, is_list: bool) -> Fit<&Member> {
         let member = self.standard(number)?;
         if member.kind == Kind::Scalar(scalar) && member.is_list == is_list { Ok(member) } else { Err(self.redefined()) }
@@ -86,7 +85,7 @@ impl MessageType {
 pub struct Member {
     pub name: String,
     pub(super) json_name: String,
-    /// Whether the option `json_name` has given that name.
+    /// Whether the `json_name` option was set explicitly.
     pub(super) has_own_json_name: bool,
     /// The name in quotes and the colon, as JSON has them.
     pub(super) key: Vec<u8>,
@@ -99,7 +98,7 @@ pub struct Member {
     pub is_list: bool,
     pub(super) is_packed: bool,
     pub(super) is_delimited: bool,
-    /// Whether a record has the value even if it is the default.
+    /// Whether the value is encoded even if it equals the default.
     pub(super) writes_default: bool,
     pub was_group: WasGroup,
     /// The `params` of its option `confluent.field_meta`.
@@ -122,13 +121,12 @@ impl Member {
     }
 }
 
-/// Whether a message field was a group.
 #[derive(Clone, Copy, PartialEq)]
 pub enum WasGroup {
     No,
-    /// People name fields so too, as in `Address address`.
+    /// The name could also be hand-written, as in `Address address`.
     Possibly,
-    /// The words of the type are run together, where people would write `line_item`.
+    /// The name is a lowercased multi-word type, such as `lineitem` instead of `line_item`.
     Probably,
 }
 
@@ -174,7 +172,7 @@ pub struct EnumType {
     pub numbers: IndexMap<String, i32>,
     /// The index of the first name of each number.
     pub(super) first_names: HashMap<i32, usize>,
-    /// Whether it takes numbers that it does not declare.
+    /// Whether the enum accepts undeclared numbers.
     pub(super) is_open: bool,
     /// Whether it is `google.protobuf.NullValue`.
     pub(super) is_null: bool,

@@ -1,5 +1,5 @@
-//! What stands around the values of a field: keys, lengths, the ends of groups and packed runs.
-//! Each writer supplies only the `content`, which is a message's fields or a scalar without a key.
+//! Protobuf field framing: tags, length prefixes, group ends and packed runs. The caller supplies
+//! the `content`, which is a message's fields or an untagged scalar.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 
@@ -29,7 +29,6 @@ impl Member {
         Ok(())
     }
 
-    /// Writes the items of a list.
     #[inline]
     pub fn write_list<T, E>(
         &self,
@@ -43,7 +42,7 @@ impl Member {
         items.try_for_each(|item| self.write(out, |out| content(item, out)))
     }
 
-    /// The length stands before the content, but is known only after it.
+    /// Writes length-prefixed content. The length is filled in afterwards.
     fn write_sized<E>(&self, out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) -> Result<(), E> {
         encode_key(self.number, WireType::LengthDelimited, out);
         let start = out.len();

@@ -5,7 +5,7 @@ use crate::protobuf::tree::{Budget, NAME_BYTES};
 use crate::protobuf::wire::Raw;
 
 pub(super) fn malformed(reason: &str) -> SchemaError {
-    SchemaError::Invalid(format!("the base64 text is no FileDescriptorProto: {reason}"))
+    SchemaError::Invalid(format!("the base64 text is not a FileDescriptorProto: {reason}"))
 }
 
 #[derive(Default)]
@@ -59,7 +59,7 @@ impl<'a> Fields<'a> {
         self.texts(number).pop()
     }
 
-    /// Returns a text that is a name, which is empty if it is missing.
+    /// Returns a name field, or an empty string if it is missing.
     pub(super) fn name(&self, number: u32) -> Result<String, SchemaError> {
         match self.text(number).unwrap_or_default() {
             name if name.len() > NAME_BYTES => Err(SchemaError::TooLarge(format!(
@@ -74,7 +74,7 @@ impl<'a> Fields<'a> {
         self.all(number).into_iter().map(|bytes| Fields::parse(bytes, budget)).collect()
     }
 
-    /// Returns a singular message, whose occurrences add up.
+    /// Returns a singular message field, merging repeated occurrences.
     pub(super) fn child(&self, number: u32, budget: &mut Budget) -> Result<Fields<'a>, SchemaError> {
         let mut child = Fields::default();
         self.all(number).into_iter().try_for_each(|bytes| child.merge(bytes, budget))?;

@@ -195,7 +195,7 @@ fn values(fields: &Fields<'_>, number: u32, kind: &Kind, budget: &mut Budget) ->
     })
 }
 
-/// Returns a message of those entries that are not empty, if there are any.
+/// Builds a message from the non-empty entries, if there are any.
 fn filled(entries: Vec<(&str, Value)>) -> Option<Value> {
     let is_empty = |value: &Value| value.literal() == Some("") || matches!(value, Value::List(items) if items.is_empty());
     let map: IndexMap<_, _> = entries.into_iter().filter(|entry| !is_empty(&entry.1)).map(|(key, value)| (key.to_owned(), value)).collect();

@@ -41,7 +41,7 @@ pub(in crate::protobuf) fn read(bytes: &[u8], budget: &mut Budget) -> Read<File>
     Ok(file)
 }
 
-/// Removes the JSON names that a compiler has filled in and that say nothing new.
+/// Removes compiler-generated JSON names that equal the default.
 pub(in crate::protobuf) fn drop_default_json_names(messages: &mut [Message], extends: &mut [Extend]) {
     let drop_default = |field: &mut Field| field.json_name = field.json_name.take().filter(|name| *name != camel_case(&field.name));
     extends.iter_mut().flat_map(|extend| &mut extend.fields).for_each(drop_default);
@@ -91,7 +91,7 @@ impl Reader<'_> {
         };
         for proto in proto.children(2, self.budget)? {
             let field = self.field(&proto)?;
-            // An optional field of proto3 has a oneof of its own, which the text does not show.
+            // A proto3 optional field has a synthetic oneof, which the text does not show.
             match proto.integer(9).filter(|_| !proto.flag(17)) {
                 Some(index) => {
                     let oneof = usize::try_from(index).ok().and_then(|index| message.oneofs.get_mut(index));
@@ -135,7 +135,7 @@ impl Reader<'_> {
         Ok(by_message.into_iter().map(|(name, fields)| Extend { name, fields }).collect())
     }
 
-    /// Reads the reserved ranges, and the reserved names, which have the next number.
+    /// Reads the reserved ranges from field `number` and the reserved names from `number + 1`.
     fn reserved(&mut self, owner: &Fields<'_>, number: u32, overshoot: i32) -> Read<Vec<Vec<Span>>> {
         let ranges = owner.children(number, self.budget)?;
         let names = owner.texts(number + 1).into_iter().map(Span::Name);

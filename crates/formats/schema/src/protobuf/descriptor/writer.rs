@@ -37,12 +37,11 @@ pub(in crate::protobuf) fn write(file: &File, names: &Names<'_>, known: &HashSet
     out.0
 }
 
-/// Where a field stands.
 #[derive(Clone, Copy)]
 enum Place<'a> {
     Message,
     Oneof(i32),
-    /// In the oneof that an optional field of proto3 has for itself.
+    /// The synthetic oneof of a proto3 optional field.
     OwnOneof(i32),
     Extend(&'a str),
 }
@@ -75,7 +74,7 @@ impl Writer<'_> {
                 out.child(2, &self.field(scope, field, Place::Message));
             }
         }
-        // The entries come last, so that the messages keep the indexes by which records name them.
+        // Map entries come last, to preserve the message indexes that records use.
         for nested in message.messages.iter().chain(&entries) {
             out.child(3, &self.message(scope, nested));
         }
@@ -136,8 +135,7 @@ impl Writer<'_> {
     }
 }
 
-/// Returns the message for a map. Unlike `protoc`, a registry gives its name a capital only if the
-/// field's name has an underscore.
+/// Builds a map entry. Unlike `protoc`, a registry capitalizes its name only if `field` has a `_`.
 fn map_entry(field: &str, key: &Type, value: &Type) -> Message {
     let stem = if field.contains('_') { camel_case(&format!("_{}", field.to_ascii_lowercase())) } else { field.to_owned() };
     Message {
@@ -187,7 +185,7 @@ fn add_options(out: &mut Encoded, number: u32, settings: &[Setting], table: &[Kn
     out.child_unless_empty(number, &options::write(settings, table));
 }
 
-/// Adds the reserved ranges, and the reserved names, which have the next number.
+/// Writes the reserved ranges as field `number` and the reserved names as `number + 1`.
 fn add_reserved(out: &mut Encoded, number: u32, statements: &[Vec<Span>], overshoot: i32) {
     statements.iter().flatten().filter_map(Span::bounds).for_each(|bounds| out.child(number, &range(bounds, overshoot)));
     for span in statements.iter().flatten() {

@@ -1,4 +1,4 @@
-//! Which changes break a reader.
+//! Tests of Protobuf compatibility checks.
 
 use super::{parse, try_parse};
 use crate::compatibility::Policy;

@@ -1,4 +1,4 @@
-//! Tests through the traits of the crate, and what they share.
+//! Protobuf tests through the crate's traits, and their shared helpers.
 
 mod compatibility;
 mod editions;
@@ -26,7 +26,7 @@ fn proto3(declarations: &str) -> Arc<dyn Schema> {
     parse(&format!("syntax = \"proto3\"; {declarations}"))
 }
 
-/// Returns the codec of all tools but Confluent's.
+/// Returns the plain JSON codec, which all but the Confluent-compatible tools use.
 fn plain(schema: &dyn Schema) -> Box<dyn Codec> {
     schema.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).unwrap()
 }

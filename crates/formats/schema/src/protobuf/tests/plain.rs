@@ -1,4 +1,4 @@
-//! The JSON that is true to a record, beside that of Confluent's tools.
+//! Tests of plain JSON output, compared with that of Confluent's tools.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -51,7 +51,7 @@ fn only_confluents_tools_invent_escape_and_hide() {
 
 #[test]
 fn unknown_fields_are_counted_at_every_level() {
-    // No record can say which of two extensions with one number it means.
+    // Two extensions with the same number are ambiguous.
     let schema = parse("message M { optional M m = 1; } extend M { optional int32 a = 2; optional bool b = 2; }");
     let (bytes, mut json) = ([0x10, 1, 0x0a, 4, 0x1b, 8, 1, 0x1c], Vec::new());
     assert_eq!(plain(&*schema).decode_counting(&[], &bytes, &mut json), Ok(2));
@@ -147,7 +147,7 @@ proptest! {
             prop_assert_eq!(&serde_json::from_str::<Value>(&json).unwrap(), &first);
             prop_assert_eq!(&rewritten(&bytes), &bytes);
 
-            // Records that follow each other are one, in which messages add up and the rest is replaced.
+            // Concatenated records are merged: messages are combined and other values replaced.
             let other = encoded(&*codec, &second.to_string()).unwrap();
             let merged = [&bytes[..], &other, &bytes].concat();
             prop_assert_eq!(encoded(&*codec, &decoded(&*codec, &merged).unwrap()).unwrap(), rewritten(&merged));

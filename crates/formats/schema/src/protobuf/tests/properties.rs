@@ -1,4 +1,4 @@
-//! What holds for every schema and every record.
+//! Property tests for Protobuf schemas and records.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -120,7 +120,7 @@ fn a_refusal_names_the_place() {
         ("message A { map<float, int32> a = 1; }", "and not float"),
         ("message A {} enum A {}", "A is already defined"),
         ("message A {", "expected '}' but the text ends"),
-        ("Cv8B", "no FileDescriptorProto"),
+        ("Cv8B", "not a FileDescriptorProto"),
     ] {
         let error = try_parse(text, &[]).unwrap_err().to_string();
         assert!(error.contains(expected), "{text}: {error}");
